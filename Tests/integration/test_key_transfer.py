@@ -97,6 +97,7 @@ def fill(client, prefix):
     client.hset(prefix + "fields", "name", "only a field expires")
     client.hset(prefix + "grows", "name", "inline")
     client.hset(prefix + "wide", "name", "written in several steps")
+    client.execute_command("KV.CREATE", prefix + "table")
     client.execute_command("KV.PUT", prefix + "table", "name", "read in several pages")
     for key in ("hash", "wide"):
         client.pexpireat(prefix + key, LATER + 1)
@@ -128,6 +129,8 @@ def test_restore_keeps_or_replaces_live_keys(cluster):
     restore = ("restore", "b:*", "--at", now(cluster))
     client.delete("b:hash", "b:empty", "b:fields")
     client.set("b:fields", "now a string")
+    client.delete("b:grows")
+    client.execute_command("KV.CREATE", "b:grows")
     client.execute_command("KV.PUT", "b:grows", "added", "now a table")
     client.hset("b:table", mapping={"added": 1, "name": "changed"})
     client.set("b:new", 1)
@@ -166,6 +169,7 @@ def test_expired_keys_are_counted_and_replace_nothing(cluster):
     (hash_of("e: x", kind="table"), REFUSED), (hash_of("e:x", MARKER), REFUSED)])
 def test_a_bad_file_changes_nothing(cluster, tmp_path, bad, code):
     client, file = cluster.redis(), tmp_path / "keys.jsonl"
+    client.execute_command("KV.CREATE", "e:table", "IFMISSING")
     client.execute_command("KV.PUT", "e:table", "f", "live")
     file.write_text(lines(*(string(f"e:{number}") for number in range(300)), bad))
     for flags in (["--dry-run"], []):
@@ -240,9 +244,9 @@ def test_an_import_stops_when_its_table_is_replaced(cluster):
 
 @pytest.mark.extended
 def test_a_dry_run_counts_the_tables_that_it_would_create(cluster):
-    tables = [hash_of(f"m:{number}", kind="table") for number in range(5000)]
+    tables = [hash_of(f"m:{number}", kind="table") for number in range(10_000)]
     result = cluster.kvctl("keys", "import", "-", "--dry-run", input=lines(*tables))
-    assert result.returncode == REFUSED and "m:49" in result.stderr, result
+    assert result.returncode == REFUSED and "m:99" in result.stderr, result
 
 
 @pytest.mark.extended
@@ -287,6 +291,7 @@ def test_killed_readers_free_their_places(cluster):
 @pytest.mark.extended
 def test_a_damaged_backup_restores_nothing(own_cluster, tmp_path):
     cluster, client = own_cluster, own_cluster.redis()
+    client.execute_command("KV.CREATE", "users")
     client.hset("users", "1", "Ann")
     early = cluster.kvctl("keys", "export", "*", "--at", text(int(time.time() * 1000) + 2))
     assert "users" in (early.stderr if early.returncode else early.stdout), "a lagging backup must not look empty"
@@ -307,11 +312,12 @@ def test_a_damaged_backup_restores_nothing(own_cluster, tmp_path):
 def test_permissions_apply_to_the_backup_and_to_dry_runs(secure_cluster, tmp_path):
     cluster = secure_cluster
     add_user(cluster, "app", "--allow", "*=all")
-    add_user(cluster, "ops", "--role", "operator", "--allow", "cart:*=read", "--allow", "old-*=read,write")
+    add_user(cluster, "ops", "--role", "operator", "--allow", "cart:*=read", "--allow", "old-*=read,write,create")
     app, ops = Session(cluster, "app"), Person(cluster, tmp_path)
     ops.first_login("ops", "first")
     for prefix in ("cart:", "pay:"):
         app.say("SET", prefix + "1", "v")
+        app.say("KV.CREATE", prefix + "t")
         app.say("KV.PUT", prefix + "t", "f", "v")
     at = ("--at", now(cluster))
     for flags in ((), at):

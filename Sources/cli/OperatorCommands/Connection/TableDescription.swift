@@ -10,7 +10,7 @@ struct TableDescription {
     let id: String
     let hasLeader: Bool
     let keepsConflicts: Bool
-    /// Whether the table's partitioning, engine or `acks` differ from those of a table that Redis commands create.
+    /// Whether the table's partitioning, engine or `acks` differ from the defaults.
     let hasOptions: Bool
     /// Whether the name is that of a paged hash, which the router describes like a table.
     let isPagedHash: Bool

@@ -11,8 +11,8 @@ public enum KeyWrites {
     private static let chunkFieldsMax = 1_000
     static let chunkBytesMax = 256 << 10
 
-    /// Returns the transactions that replace a key with `entry`, in order; usually one. For a table, or a hash with
-    /// further parts, the only transaction resets the key to just the `marker` field. The result is empty for a
+    /// Returns the transactions that replace a key with `entry`, in order; usually one. For a table, the only
+    /// transaction frees the name. For a hash with further parts, it leaves just the `marker` field. The result is empty for a
     /// collection that is too large for one transaction or has consumer groups, which must be built under a temporary key.
     public static func transactions(for entry: KeyEntry) -> [[[Bytes]]] {
         let key = entry.key
@@ -28,7 +28,7 @@ public enum KeyWrites {
             guard chunks.count <= 1 else { return [] }
             let ending = CollectionWrites.ending(entry.content, of: key, isEmpty: chunks.isEmpty)
             return [[delete] + chunks.flatMap(\.commands) + ending + expire]
-        case .table: return [[delete, mark]]
+        case .table: return [[delete]]
         case .hash where entry.hasMore: return [[delete, mark] + expire]
         case .hash(let fields):
             // The largest chunk is last and takes the marker's place, so a hash at the size limit fits.

@@ -490,7 +490,8 @@ enum PlaygroundHints {
         }
         var lines = [
             "connect:  \(connecting)",
-            "try:      \(client) HSET stocks A 120 B 75",
+            "try:      \(client) KV.CREATE stocks",
+            "          \(client) HSET stocks A 120 B 75",
             "          \(client) HGETALL stocks",
             "          kvctl shard list --dir \(directory)",
             "          kill -9 a node's pid, watch, then: kvctl playground start node-1 --dir \(directory)",

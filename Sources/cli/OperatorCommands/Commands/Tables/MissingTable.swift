@@ -43,6 +43,6 @@ struct MissingTable {
         }
     }
 
-    /// The message for a write that has created the missing table.
+    /// The message for a command that has created the missing table.
     var creation: String { "there was no table '\(name)', so it was created\(advice)" }
 }

@@ -34,7 +34,8 @@ enum RecordCommands {
             details: """
                 Prints the record's new sequencer (its version). The value - is read from standard
                 input. A failed compare-and-set (--if) exits 7. TTLs are set through the Redis
-                protocol, with HEXPIRE.
+                protocol, with HEXPIRE. A missing table is created with the default options. That
+                needs the permissions read and create; without read, the write creates a hash.
                 """,
             positionals: tableAndKey + [Positional(name: "VALUE|-")], flags: [condition, context],
             examples: [
@@ -122,12 +123,12 @@ enum RecordCommands {
             : bytes(words[2])
         let command =
             try ["KV.PUT", words[0], words[1]].map(bytes) + [value] + conditions(invocation)
-        var connection = try RecordConnection(invocation)
-        // Skip the check in scripts: it costs extra requests, which are refused for a write-only user.
-        let missing = Terminal.errorIsTTY ? try connection.checkBeforeWriting(to: words[0]) : nil
+        let connection = try RecordConnection(invocation)
+        if let missing = try connection.createIfMissing(words[0]), Terminal.errorIsTTY {
+            Terminal.say(missing.creation)
+        }
         let reply = try connection.call(command)
         guard case .bulk(let sequencer) = reply else { throw unexpected(reply) }
-        if let missing { Terminal.say(missing.creation) }
         let text = String(decoding: sequencer, as: UTF8.self)
         return invocation.output.print(["sequencer": .string(text)], line: text)
     }
@@ -216,7 +217,7 @@ enum RecordCommands {
 /// The connection of one record command to a router.
 private struct RecordConnection {
     private let cluster: Cluster
-    private var router: RouterConnection
+    private let router: RouterConnection
 
     init(_ invocation: Invocation) throws(Failure) {
         cluster = try Cluster(invocation)
@@ -237,16 +238,18 @@ private struct RecordConnection {
         MissingTable.report(name, at: router, deadline: checkDeadline)
     }
 
-    /// Returns a `MissingTable` if the table `name` does not exist, otherwise nil. If the check fails, reconnects to a
-    /// router and returns nil, so that the write can proceed.
-    mutating func checkBeforeWriting(to name: String) throws(Failure) -> MissingTable? {
-        do {
-            return try MissingTable(name, at: router, deadline: checkDeadline)
+    /// Creates the table `name` unless a table or hash has that name, since a write would create a hash. Returns what
+    /// was missing, or nil. A user who may not read the name cannot look, and writes to whatever it refers to.
+    func createIfMissing(_ name: String) throws(Failure) -> MissingTable? {
+        let missing: MissingTable?
+        do throws(Failure) {
+            missing = try MissingTable(name, at: router, deadline: cluster.deadline)
         } catch {
-            // A late reply must not be taken for that of the write.
-            router = try cluster.router()
+            guard error.code == .refused else { throw error }
             return nil
         }
+        if missing != nil { _ = try call(redis("KV.CREATE", name, "IFMISSING")) }
+        return missing
     }
 
     /// The deadline for checking whether a table exists. It is short, since that only adds advice.

@@ -34,6 +34,8 @@ final class KeyLoader {
         case keep, create, replace
         /// Replace the fields of a live table. Tables are never dropped.
         case refill
+        /// Write to a live table without records, which is what a run leaves that stops just after creating it.
+        case fillEmpty
         /// Do not write the key, because it has expired.
         case skip
     }
@@ -44,8 +46,6 @@ final class KeyLoader {
     private static let batchBytesMax = 1 << 20
     private static let batchElementsMax = 2 * CollectionWrites.chunkElementsMax
     private static let attemptsMax = 10
-    /// Once the cluster has this many tables, the controller no longer converts hashes to tables.
-    private static let tablesMax = Limits.tablesMax / 2
 
     private(set) var counts = Counts()
     /// The key of a hash that is only partly written, if there is one.
@@ -201,7 +201,18 @@ final class KeyLoader {
             try checkRefill(with: writes[index].entry)
             actions[index] = .refill
         }
+        for index in kinds.indices where kinds[index] == .table && actions[index] == .keep {
+            if try canFillEmptyTable(with: writes[index]) { actions[index] = .fillEmpty }
+        }
         return actions
+    }
+
+    private func canFillEmptyTable(with write: Write) throws(Failure) -> Bool {
+        guard write.isTable, write.entry.hasMore || !write.entry.fields.isEmpty,
+            try connection.describe(table: write.entry.key)?.hasOptions == false
+        else { return false }
+        var cursor: Bytes?
+        return try connection.list(table: write.entry.key, cursor: &cursor).isEmpty && cursor == nil
     }
 
     private func checkRefill(with entry: KeyEntry) throws(Failure) {
@@ -217,7 +228,7 @@ final class KeyLoader {
         }
     }
 
-    /// Counts a new table for `key` against `tablesMax`, and throws if the limit is reached. Call it before deleting
+    /// Counts a new table for `key` against the limit of tables, and throws if the limit is reached. Call it before deleting
     /// the existing key.
     private func reserveTable(for key: Bytes) throws(Failure) {
         if tableCount == nil {
@@ -225,10 +236,10 @@ final class KeyLoader {
             // KV.TABLES omits `_keys`.
             tableCount = names.count + 1
         }
-        guard let count = tableCount, count < Self.tablesMax else {
+        guard let count = tableCount, count < Limits.tablesMax else {
             throw Failure(
                 key: key,
-                "hashes become tables only while there are fewer than \(Self.tablesMax) tables; drop some first"
+                "a cluster can hold at most \(Limits.tablesMax) tables; drop some first"
             )
         }
         tableCount = count + 1
@@ -273,6 +284,9 @@ final class KeyLoader {
                 StagedCollection.stagingKey(for: $0.entry.key, isSharded: isSharded)
             }
             try connection.checkWritePermission(on: written.map(\.entry.key) + temporary)
+            for (write, _) in committed where write.isTable {
+                try connection.checkCreatePermission(on: write.entry.key)
+            }
         } else if !committed.isEmpty {
             outcome = try connection.commit(
                 committed.flatMap { $0.0.transactions[0] },
@@ -298,7 +312,7 @@ final class KeyLoader {
         let (key, writes) = (write.entry.key, action != .keep && !isDryRun)
         if write.isStaged { return try stage(write, action) }
         if write.isTable || action == .refill {
-            if writes { try prepareTable(key, clears: action == .refill) }
+            if writes { try prepareTable(key, action) }
             return try fill(write, action)
         }
         if write.entry.hasMore { return try fill(write, action) }
@@ -335,11 +349,14 @@ final class KeyLoader {
         }
     }
 
-    private func prepareTable(_ key: Bytes, clears: Bool) throws(Failure) {
+    /// Leaves a table that has only the incomplete-import marker.
+    private func prepareTable(_ key: Bytes, _ action: Action) throws(Failure) {
         unfinished = key
-        // KV.PUT also converts an inline hash, which needs no permission to create tables.
+        if action == .create || action == .replace {
+            try connection.run([redis("KV.CREATE") + [key] + redis("IFMISSING")], on: key)
+        }
         try connection.run([redis("KV.PUT") + [key, KeyWrites.marker, []]], on: key)
-        guard clears else { return }
+        guard action == .refill else { return }
         let signals = SignalWatch()
         var cursor: Bytes?
         repeat {
@@ -409,7 +426,7 @@ final class KeyLoader {
                 )
                 : ("key", "existing keys, which --replace overwrites")
             counts.keptNames.add(write.entry.key, code, text)
-        case .create: counts.created += 1
+        case .create, .fillEmpty: counts.created += 1
         case .replace, .refill: counts.replaced += 1
         }
     }

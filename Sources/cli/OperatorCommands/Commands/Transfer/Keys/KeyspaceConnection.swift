@@ -157,6 +157,17 @@ final class KeyspaceConnection: KeyServer {
         }
     }
 
+    /// Throws if the user may not create the table `name`.
+    func checkCreatePermission(on name: Bytes) throws(Failure) {
+        let results = try session.call { (router) throws(ClientError) in
+            try session.queueAndDiscard([redis("KV.CREATE") + [name]], router)
+        }
+        // A transaction refuses the command in any case, but checks the permission first.
+        for case .success(.error(let message)) in results where message.hasPrefix("NOPERM ") {
+            throw Failure(key: name, message)
+        }
+    }
+
     // MARK: Queries
 
     /// Returns the lowercase names of the commands that the routers support. Subcommands have the form `client|list`.

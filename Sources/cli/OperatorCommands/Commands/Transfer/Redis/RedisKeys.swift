@@ -114,16 +114,11 @@ final class RedisKeys: KeySource {
             survey.warnings.add(
                 entry.key, "hyperloglog", "a HyperLogLog, which is only a string here")
         case .hash where target.database.hasTables:
-            let advice = "; tables cannot expire, so consider another --database than 0"
             if bytes > Limits.smallHashBytes, canBecomeTable(entry), try !target.hasLargeHashes() {
                 survey.warnings.add(
-                    entry.key, "table", "a large hash, which becomes a table" + advice)
-            } else if !entry.key.contains(UInt8(ascii: ":")),
-                entry.key.withUnsafeBytes(Limits.isValidTableName)
-            {
-                survey.warnings.add(
                     entry.key, "table",
-                    "a hash without a colon, which is a table if a client creates it" + advice)
+                    "a large hash, which becomes a table; tables cannot expire, so consider another --database than 0"
+                )
             }
         default: break
         }

@@ -290,7 +290,7 @@ struct TableImport {
         defer { progress.end() }
         let before = written.records
         var batch = try nextBatch()
-        // Reading may have taken long, and a write would recreate a dropped table.
+        // Reading may have taken long, and a write to a dropped table would create a hash.
         try connection.checkTable()
         while batch.count > 0 {
             let following = try write(batch)
@@ -373,8 +373,8 @@ struct TableImport {
             return Failure(
                 failure.code,
                 "\(failure.message)\nthe import is incomplete: \(count) records went to the former"
-                    + " table. Up to \(WriteBatch.recordsMax) more may have recreated the table or"
-                    + " reached its replacement: check it, then import the whole file again")
+                    + " table. Up to \(WriteBatch.recordsMax) more may be in its replacement or in"
+                    + " a hash of that name: check it, then import the whole file again")
         }
         guard written.records > 0 else { return failure }
         saveCheckpoint()
