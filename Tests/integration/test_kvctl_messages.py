@@ -12,7 +12,7 @@ def test_settings_say_what_applies(cluster):
         return cluster.kvctl("config", *words)
 
     assert config("get", "split.rate").stdout == "off\n"
-    assert cluster.json("config", "get", "split.rate")["value"] == "2000"
+    assert cluster.json("config", "get", "split.rate")["value"] == "off"
     assert config("set", "split.rate", "2000").stdout == "split.rate = 2000 (was off)\n"
     assert config("set", "split.rate", "off").stdout == "split.rate = off (was 2000)\n"
     assert config("set", "hold.cancel", "1h30m").stdout == "hold.cancel = 90m (was 10m)\n"

@@ -268,8 +268,7 @@ def test_run_time_settings_are_those_of_the_page(cluster):
     page = section(REPOSITORY / "docs/reference/settings.md", "runtime-settings")
     rows = re.findall(r"^\| `([a-z.-]+)` \| [^|]+ \| `(\S+)` \| \S", page, re.MULTILINE)
     defaults = {setting["name"]: setting["default"] for setting in cluster.json("config", "list")["settings"]}
-    # The JSON has an ordinary value for these even while they are unset.
-    assert rows == list((defaults | {"split.rate": "off", "copy.rate": "off", "merge.cold": "own"}).items())
+    assert rows == list(defaults.items())
 
 
 @pytest.mark.docs

@@ -24,8 +24,7 @@ import Testing
 
     @Test func referenceIsCurrent() throws {
         let runtime = RuntimeSettings(ControllerSettings(name: "controller")).list.map {
-            let value = RuntimeSettingText(name: $0.name).shown($0.defaultValue, isDefault: true)
-            return ["`\($0.name)`", range($0.allowed), "`\(value)`", $0.meaning]
+            ["`\($0.name)`", range($0.allowed), "`\($0.defaultValue)`", $0.meaning]
         }
         let controller: [[String]] = ControllerMain.settings.map(row)
         let node: [[String]] = NodeMain.settings.map(row)

@@ -73,6 +73,7 @@ private struct DrawnValue {
                 } else {
                     model[setting.name] = try setting.write(#require(value, step))
                     if case .name = setting.form, !isDefault { model[setting.name] = text }
+                    if isDefault, let word = setting.unsetText { model[setting.name] = word }
                     wasSet.insert(setting.name)
                 }
                 #expect(values(bench.controller) == model, step)

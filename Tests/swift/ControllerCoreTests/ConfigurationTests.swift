@@ -122,7 +122,7 @@ import Testing
         simulation.run(for: .seconds(4))
         #expect(simulation.life >= 3)
         #expect(value(simulation, "split.rate")?.value == "3000")
-        #expect(value(simulation, "split.rate")?.defaultValue == "2000")
+        #expect(value(simulation, "split.rate")?.defaultValue == "off")
         #expect(value(simulation, "split.rate")?.isDefault == false)
         #expect(simulation.controller?.records.mode(of: .coldShards) == .off)
         #expect(simulation.controller?.records.mode(of: .repair) == .auto)

@@ -98,19 +98,15 @@ import Testing
     }
 
     enum Override: CaseIterable {
-        case repairAfter, repairAfterInFile, noGrace, replace, weightZero, wipe
+        case noGrace, replace, weightZero, wipe
     }
 
     @Test(arguments: Override.allCases)
     func operatorsAreNotKeptWaiting(by override: Override) throws {
-        let simulation = try cluster {
-            if override == .repairAfterInFile { $0.settings.repairAfter = .seconds(6) }
-        }
+        let simulation = try cluster()
         simulation.stop(node: 1)
         simulation.run(for: .seconds(11))
         switch override {
-        case .repairAfter: simulation.operate(1, .configure(name: "repair.after", value: "5s"))
-        case .repairAfterInFile: break
         case .noGrace: simulation.operate(1, .configure(name: "repair.grace", value: "0s"))
         case .replace: simulation.operate(1, .replace(node: "node-2", group: nil, with: nil))
         case .weightZero: simulation.operate(1, .setWeight(node: "node-2", weight: 0))
@@ -124,6 +120,17 @@ import Testing
         simulation.operate(2, .removeNode(old.record.name))
         simulation.run(for: .seconds(1))
         #expect(simulation.refusal(2) == "no error" && simulation.store.durable.stops.isEmpty)
+    }
+
+    @Test(arguments: [true, false])
+    func repairAfterDoesNotShortenIt(isInFile: Bool) throws {
+        let simulation = try cluster { if isInFile { $0.settings.repairAfter = .seconds(6) } }
+        if !isInFile { simulation.operate(1, .configure(name: "repair.after", value: "6s")) }
+        simulation.stop(node: 1)
+        simulation.run(for: .seconds(58))
+        #expect(replaced(simulation) == [])
+        simulation.run(for: .seconds(5))
+        #expect(replaced(simulation) == [1])
     }
 
     @Test func aGracePeriodThatIsSetAppliesBesideRepairAfter() throws {

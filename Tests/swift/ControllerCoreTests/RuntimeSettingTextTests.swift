@@ -27,7 +27,7 @@ import Testing
 
     @Test func onlyAChangeOfBehaviorIsReported() {
         let sustain = RuntimeSettingText(name: "split.sustain")
-        #expect(sustain.change(from: ("30s", true), to: ("30s", false)) == "30s, set (was unset)")
+        #expect(sustain.change(from: ("30s", true), to: ("30s", false)) == "30s (was auto)")
         let repair = RuntimeSettingText(name: "repair")
         #expect(repair.change(from: ("auto", true), to: ("auto", false)) == "auto, as before")
         #expect(repair.request("off") == "off")
@@ -39,17 +39,17 @@ import Testing
             let request = RequestID(UInt64(number))
             bench.step(.operationRequest(request, .configure(name: "split.rate", value: value)))
             let listed = bench.controller.configuration.first { $0.name == "split.rate" }
-            #expect(listed?.value == "2000" && listed?.isDefault == (value == "off"))
+            #expect(listed?.value == value && listed?.isDefault == (value == "off"))
         }
     }
 
     @Test(arguments: [
         ("split.rate", "2000", "off"), ("copy.rate", "16GiB", "off"),
-        ("merge.cold", "propose", "own"),
+        ("merge.cold", "propose", "own"), ("split.sustain", "30s", "auto"),
     ])
     func eventsAgreeWithReplies(name: String, listedDefault: String, unset: String) throws {
         let bench = try ControllerBench()
-        #expect(bench.controller.configuration.first { $0.name == name }?.value == listedDefault)
+        #expect(bench.controller.configuration.first { $0.name == name }?.value == unset)
         let text = RuntimeSettingText(
             name: name, listed: bench.controller.configuration.map(\.name))
         #expect(text.shown(listedDefault, isDefault: true) == unset)

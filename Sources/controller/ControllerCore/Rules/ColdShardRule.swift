@@ -77,7 +77,7 @@ struct ColdShardRule: Rule {
         return mode(for: boundary, in: cluster).objectionToProposals
     }
 
-    /// Returns the rule's mode for a merge at this boundary. It is `.auto` if `merge.cold` is not set explicitly, the
+    /// Returns the rule's mode for a merge at this boundary. It is `.auto` if `merge.cold` is `own`, the
     /// merge undoes nothing that an operator did, and the controller may split again when the load returns. Otherwise
     /// it is the configured mode.
     private func mode(for boundary: Boundary, in cluster: any ClusterView) -> RuleMode {

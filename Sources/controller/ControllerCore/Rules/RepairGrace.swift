@@ -60,16 +60,10 @@ public struct RepairDelay: Hashable, Sendable {
 }
 
 extension ClusterView {
-    /// How long repair waits for a node that is expected back. It is zero if an operator has set
-    /// only `repair.after`, and so has chosen when repair begins. It is also zero below format
-    /// version 7, where nodes do not report the writes that a wait would make fail.
+    /// How long repair waits for a node that is expected back. It is zero below format version 7,
+    /// where nodes do not report the writes that a wait would make fail.
     var repairGrace: Nanoseconds {
-        guard formatVersion >= .storedTimers else { return .zero }
-        let isStartChosen =
-            runtime.explicit(.repairAfter) != nil
-            || settings.repairAfter != ControllerSettings.defaultRepairAfter
-        return isStartChosen && runtime.explicit(.repairGrace) == nil
-            ? .zero : runtime.time(.repairGrace)
+        formatVersion >= .storedTimers ? runtime.time(.repairGrace) : .zero
     }
 
     func hasStoppedCleanly(_ node: NodeID) -> Bool { timeSinceCleanStop(of: node) != nil }

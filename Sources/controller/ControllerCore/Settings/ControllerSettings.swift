@@ -39,8 +39,7 @@ public struct ControllerSettings: Hashable, Sendable {
     /// Whether replicas of nodes that stay down are replaced automatically.
     public var repairs = true
     /// How long a node is down before its replicas are replaced.
-    public var repairAfter = Self.defaultRepairAfter
-    static let defaultRepairAfter = Nanoseconds.seconds(5)
+    public var repairAfter = Nanoseconds.seconds(5)
     /// How long repair waits for a node that is expected back: enough for a server to reboot.
     public var repairGrace: Nanoseconds = .seconds(300)
     /// The most replacements that repair runs at a time.

@@ -22,8 +22,8 @@ public struct RuntimeSettingText {
         return setting?.portable(text) ?? text
     }
 
-    /// Returns the text to display for a value that the controller listed. If the setting is unset (`isDefault`) and
-    /// has a special word for that state, such as `off`, returns that word instead.
+    /// Returns the text to display for a value that the controller listed. Controllers before release 0.6 list a number
+    /// or mode in place of a default such as `off`.
     public func shown(_ value: String, isDefault: Bool) -> String {
         isDefault ? unsetText ?? value : value
     }
@@ -34,11 +34,7 @@ public struct RuntimeSettingText {
     ) -> String {
         let was = shown(old.value, isDefault: old.isDefault)
         let now = shown(new.value, isDefault: new.isDefault)
-        if now != was { return "\(now) (was \(was))" }
-        guard old.isDefault != new.isDefault, setting?.dependsOnBeingSet == true else {
-            return "\(now), as before"
-        }
-        return new.isDefault ? "\(now), unset (was set)" : "\(now), set (was unset)"
+        return now == was ? "\(now), as before" : "\(now) (was \(was))"
     }
 
     /// Returns a warning if the value is a size without a unit, and otherwise nil.

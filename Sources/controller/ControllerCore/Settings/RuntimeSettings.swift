@@ -263,18 +263,18 @@ public enum RuntimeSetting: Int, CaseIterable, Sendable {
             "replace replicas that lag or are on down nodes or failed disks; add missing "
                 + "replicas; spread replicas across zones and hosts"
         case .splitHot:
-            "split or move shards of busy nodes, and of groups above split.rate if that is set"
+            "split or move shards of busy nodes, and of groups above split.rate"
         case .splitLarge:
             "split shards with more bytes than split.bytes; keep groups small enough to be replaced"
         case .mergeCold:
-            "merge nearly idle shards that were created by a split; unless set (own), merge the "
+            "merge nearly idle shards that were created by a split; own: merge the "
                 + "controller's own splits and propose the others"
         case .rebalance: "balance load and replicas across nodes, and data across groups"
         case .clusterName: "the name that the console shows; auto is the start of the cluster id"
         case .routersRemoveAfter:
             "how long a router is down or stopped before it is removed automatically; 0s for never"
         case .copyRate:
-            "if set, the maximum bytes per second per disk for copies on every node, from format "
+            "the maximum bytes per second per disk for copies on every node, from format "
                 + "version 7; a node's own copy.rate applies if it is lower"
         case .programTime:
             "CPU time after which a collection command, script or transaction is aborted, from "
@@ -285,8 +285,7 @@ public enum RuntimeSetting: Int, CaseIterable, Sendable {
         case .repairAfter: "how long a node is down before repair begins"
         case .repairGrace:
             "how long repair waits for a node that was stopped cleanly, or whose replacement "
-                + "would give one zone a majority; unless set, it has no effect once repair.after "
-                + "is set"
+                + "would give one zone a majority"
         case .repairPauseMax:
             "how long repair pauses because of repair.lost.max; it then replaces one replica at a "
                 + "time"
@@ -307,10 +306,11 @@ public enum RuntimeSetting: Int, CaseIterable, Sendable {
             "how long a group may be empty before it is dissolved; at least groups.initial groups "
                 + "are kept"
         case .splitRate:
-            "if set, the request rate per second above which a group's shards are split or "
-                + "moved; otherwise only nodes are balanced"
+            "the request rate per second above which a group's shards are split or "
+                + "moved; while it is off, only nodes are balanced"
         case .splitSustain:
-            "how long a group must be above split.rate on average; if set, also how long a node must be busy"
+            "how long a node must be busy, or a group above split.rate on average; auto is 6 to 21 s "
+                + "while split.rate is off, and otherwise 30 s"
         case .splitBytes: "shard size above which a shard is split"
         case .splitQuiet: "cooldown after a move or merge before a shard is moved automatically"
         case .splitKeys:
@@ -423,21 +423,15 @@ public enum RuntimeSetting: Int, CaseIterable, Sendable {
         DatabaseError(.refused, "\(name) must be \(allowed); '\(text)' is invalid: \(cause)")
     }
 
-    /// The word shown while the setting is unset, such as `off`, if being unset differs from every value that can be
-    /// set; otherwise nil. The API still lists the default value, because released programs expect one. Rules also use
-    /// the default of `split.rate` as a scale.
+    /// The default of a setting that no number or mode expresses, such as `off`; nil for other settings. It is stored as
+    /// the absence of a value. `defaultValue` is then the number or mode that the rules start from.
     var unsetText: String? {
         switch self {
         case .splitRate, .copyRate: "off"
         case .mergeCold: "own"
+        case .splitSustain: "auto"
         default: nil
         }
-    }
-
-    /// Whether the controller behaves differently when this setting is explicitly set to its default value than when it
-    /// is unset.
-    var dependsOnBeingSet: Bool {
-        unsetText != nil || [.splitSustain, .repairAfter, .repairGrace].contains(self)
     }
 
     /// Whether the value `text` resets the setting to its unset state.
@@ -505,19 +499,20 @@ struct RuntimeSettings: Sendable {
         values[setting.rawValue] ?? defaults[setting.rawValue]
     }
 
-    /// Returns the value if an operator has set it, even to the default, and otherwise nil.
-    func explicit(_ setting: RuntimeSetting) -> UInt64? { values[setting.rawValue] }
+    /// Returns the value, or nil while it is the setting's `unsetText`. Settings without one may not be asked, because
+    /// operators could not see the difference.
+    func explicit(_ setting: RuntimeSetting) -> UInt64? {
+        precondition(setting.unsetText != nil, "internal error: \(setting.name) always has a value")
+        return values[setting.rawValue]
+    }
 
     /// The value as an operator would write it.
     func text(_ setting: RuntimeSetting) -> String {
-        names[setting] ?? setting.write(self[setting])
+        names[setting] ?? values[setting.rawValue].map(setting.write) ?? defaultText(setting)
     }
 
-    /// Returns the setting's value as kvctl shows it. Unlike `text`, this gives a word such as `off` for some settings
-    /// while they are unset.
-    func shown(_ setting: RuntimeSetting) -> String {
-        RuntimeSettingText(name: setting.name).shown(
-            text(setting), isDefault: explicit(setting) == nil)
+    private func defaultText(_ setting: RuntimeSetting) -> String {
+        setting.unsetText ?? setting.write(defaults[setting.rawValue])
     }
 
     func mode(_ rule: RuleName) -> RuleMode { RuntimeSetting.mode(self[rule.setting]) }
@@ -547,8 +542,7 @@ struct RuntimeSettings: Sendable {
         RuntimeSetting.allCases.map { setting in
             SettingStatus(
                 name: setting.name, value: text(setting),
-                defaultValue: setting.write(defaults[setting.rawValue]),
-                isDefault: explicit(setting) == nil,
+                defaultValue: defaultText(setting), isDefault: values[setting.rawValue] == nil,
                 meaning: setting.meaning, allowed: setting.allowed)
         }
     }

@@ -11,13 +11,13 @@ enum SettingChanges {
         let name = RuntimeSettingAliases.canonicalName(name)
         let setting = try RuntimeSettings.setting(named: name)
         let text = setting.isReset(by: value) ? nil : value
-        let before = cluster.configured.shown(setting)
+        let before = cluster.configured.text(setting)
         try cluster.configured.set(setting, to: text)
         let key = StoreKey.setting(name)
         let change: MetadataChange =
             text.map { .put(key: key, value: Bytes(setting.portable($0).utf8), lease: .none) }
             ?? .delete(key: key)
-        let after = cluster.configured.shown(setting)
+        let after = cluster.configured.text(setting)
         if after != before {
             outbox.decide(
                 .settingChanged(name: name, from: before, to: after, isDefault: text == nil),
