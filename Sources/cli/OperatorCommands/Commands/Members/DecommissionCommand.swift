@@ -62,7 +62,7 @@ enum DecommissionCommand {
             }
             let started = try cluster.callOutlastingElection(API.Decommission(nodes: names)).started
             guard let started, !invocation.has("no-wait") else {
-                return OperationLauncher(invocation).report(started, succeeds: true)
+                return OperationLauncher(invocation).report(started)
             }
             let end = try OperationWatch(cluster, started.id).run()
             // The operation fails only if a drain stays refused.

@@ -18,7 +18,7 @@ enum OperationCommands {
             run: withID { (id, invocation) throws(Failure) in
                 let operation = try Cluster(invocation).call(API.ShowOperation(operation: id))
                     .started
-                return OperationLauncher(invocation).report(operation, succeeds: true)
+                return OperationLauncher(invocation).report(operation)
             }),
         Command(
             path: ["ops", "watch"], summary: "follow an operation until it finishes",
@@ -26,7 +26,7 @@ enum OperationCommands {
             examples: ["ops watch 7 --dir /tmp/rk"],
             run: withID { (id, invocation) throws(Failure) in
                 let end = try OperationWatch(Cluster(invocation), id).run()
-                return OperationLauncher(invocation).report(end, succeeds: end.knownStep == .done)
+                return OperationLauncher(invocation).report(end: end, goal: .done)
             }),
         Command(
             path: ["ops", "cancel"],
@@ -48,7 +48,7 @@ enum OperationCommands {
             examples: ["ops pause 7 --dir /tmp/rk"],
             run: withID { (id, invocation) throws(Failure) in
                 let response = try Cluster(invocation).call(API.PauseOperation(operation: id))
-                return OperationLauncher(invocation).report(response.started, succeeds: true)
+                return OperationLauncher(invocation).report(response.started)
             }),
         Command(
             path: ["ops", "resume"], summary: "resume a paused operation",

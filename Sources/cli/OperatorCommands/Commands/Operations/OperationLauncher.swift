@@ -47,22 +47,26 @@ struct OperationLauncher {
         let waits =
             invocation.has("wait") || (waitsByDefault && !invocation.has("no-wait"))
         guard waits, let operation, operation.knownStep != .proposed else {
-            return report(operation, succeeds: true)
+            return report(operation)
         }
         let end = try OperationWatch(cluster, operation.id).run()
         let goal = wanted ?? (operation.cancelled ? .cancelled : .done)
-        return report(end, succeeds: end.knownStep == goal)
+        return report(end: end, goal: goal)
     }
 
-    /// Prints `operation`, and returns the exit code: `.ok` if `succeeds` is true, otherwise `.unhealthy` if the
-    /// operation found defects in the data, or else `.failure`.
-    func report(
-        _ operation: APIReply<OperationView>?, succeeds: Bool
-    ) -> ExitCode {
+    /// Prints an operation that has ended. The exit code is `.unhealthy` if it found defects in the data or could not
+    /// compare all replicas, and otherwise tells whether it reached `goal`.
+    func report(end: APIReply<OperationView>, goal: OperationView.Step) -> ExitCode {
+        _ = report(end)
+        if end.body.hasFoundDefects || end.body.hasSkippedReplicas { return .unhealthy }
+        return end.knownStep == goal ? .ok : .failure
+    }
+
+    /// Prints `operation` in whichever state it is, and returns `.ok`.
+    func report(_ operation: APIReply<OperationView>?) -> ExitCode {
         invocation.output.print(operation?.json ?? .null) { palette in
             operation.map { OperationReport.details($0.body, palette) } ?? []
         }
-        guard !succeeds else { return .ok }
-        return operation?.body.hasFoundDefects == true ? .unhealthy : .failure
+        return .ok
     }
 }

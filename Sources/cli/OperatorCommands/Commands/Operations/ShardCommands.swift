@@ -87,7 +87,7 @@ enum ShardCommands {
         Terminal.say(
             "kvctl: nothing was split: '\(name)' is a hash in \(Table.keyspace), which stays in one"
                 + " shard; to shard its data, export it and import it into a table")
-        return OperationLauncher(invocation).report(nil, succeeds: true)
+        return OperationLauncher(invocation).report(nil)
     }
 
     private static func move(_ invocation: Invocation) throws(Failure) -> ExitCode {

@@ -12,7 +12,7 @@ enum VerifyCommands {
             details: """
                 Without TABLE, verifies all tables and Redis databases (_keys, _db1, ...), except quorum tables.
                 Each node reads one shard at a time, at no more than scrub.rate. kvctl ops pauses or cancels it.
-                Exits 5 if replicas differ or keys are damaged, and names them.
+                Exits 5 if replicas differ or keys are damaged, and names them; also if a replica was not compared.
                 """,
             positionals: [Positional(name: "TABLE", isRequired: false, kind: .table)],
             flags: [.toggle("no-wait", "return once the operation has started")],
@@ -68,6 +68,9 @@ enum VerifyCommands {
 extension OperationView {
     /// Whether the operation completed its work, and failed only because it found damaged data.
     var hasFoundDefects: Bool { knownStep == .failed && findings != nil }
+
+    /// Whether a verification completed without some replica.
+    var hasSkippedReplicas: Bool { knownStep == .done && verification?.partialShards ?? 0 > 0 }
 }
 
 enum DataFindingsReport {
