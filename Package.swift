@@ -338,7 +338,9 @@ package.targets += [
             "SettingsCore", "LoadHistory", "GrayFailures",
         ]),
     core("controller/HealthCore", ["KVBase", "TelemetryCore"]),
-    core("controller/FleetCore", ["KVBase", "ShardCore", "BalanceCore", "ControllerCore"]),
+    core(
+        "controller/FleetCore",
+        ["KVBase", "ShardCore", "BalanceCore", "ControllerCore", "SettingsCore"]),
     part("controller/AdminAPI", ["KVBase", "SecurityCore"]),
     part(
         "controller/ClusterReports",
@@ -357,7 +359,7 @@ package.targets += [
             "Metrics", "Daemon", "Trust", "AdminHTTP", "Configuration", "SystemdSupport",
             "FleetCore", "OperatorClient", "CConsole", "BalanceCore", "AdminAPI", "RecordFiles",
             "ValueCore", "TelemetryCore", "HealthCore", "RestoreCore", "ClusterReports",
-            "CollectionCore", "LoadHistory",
+            "CollectionCore", "LoadHistory", "TextDecoding",
         ]),
     program("controller/kvcontrollerd", ["ControllerRuntime"]),
 ]

@@ -155,7 +155,7 @@ def test_a_host_is_added_and_removed_under_load(lab):
         with Load(lab, ["db4", "db2"], table="nearby", threads=1) as nearby:
             assert lab.redis("db4").hget("load", load.acknowledged[-1])
             lab.describe(THREE)
-            with lab.operator.terminal("kvctl", "cluster", "apply") as (apply, answer):
+            with lab.operator.terminal("kvctl", "cluster", "apply", "--remove", "hosts") as (apply, answer):
                 answer("'remove'", "remove")
                 answer("3 nodes", None)
                 assert apply.wait(60) == 0

@@ -21,17 +21,17 @@ def lab(packages, tmp_path):
         yield lab
 
 
-def apply_with_kills(lab):
+def apply_with_kills(lab, *flags):
     """Repeats apply, killing it after each step, until it completes. See killing_ssh.py."""
     lab.operator.sh("rm -rf requests armed; mkdir -p requests bin")
     lab.operator.write("bin/ssh", "#!/usr/bin/python3 -IS\n" + Path(__file__).with_name("killing_ssh.py").read_text(), 0o700)
     lab.operator.environment["PATH"] = f"{HOME}/bin:/srv/bin:{PATH}"
     # A kill among the requests of a dry run would test nothing.
-    steps = lab.report("--dry-run")["steps"]
+    steps = lab.report("--dry-run", *flags)["steps"]
     lab.operator.write("armed", "")
     for kills in range(KILLS_MAX):
         # One host lags, so that a kill leaves them in different states. The host checks are slow.
-        result = lab.apply("--parallel", "2", *(["--skip-checks"] if kills % 5 else []), code=None)
+        result = lab.apply("--parallel", "2", *flags, *(["--skip-checks"] if kills % 5 else []), code=None)
         if result.returncode != -signal.SIGKILL:
             break
     del lab.operator.environment["PATH"]
@@ -59,7 +59,7 @@ def test_adding_and_removing_a_host_is_killed_at_each_step(lab):
         lab.assert_monitored(FOUR)
         lab.move_leader("load", "db4")
         lab.describe(THREE)
-        apply_with_kills(lab)
+        apply_with_kills(lab, "--remove", "hosts")
     load.check()
     lab.assert_members(THREE)
     lab.assert_retired("db4")

@@ -99,7 +99,7 @@ def clean_a_former_member(lab):
     clean = ("cluster", "destroy", "--host", "db4", "--delete-data", "--confirm", "shop")
     lab.kvctl(*clean, code=REFUSED)
     lab.describe(THREE, cluster={"repair": "auto"})
-    lab.apply()
+    lab.apply("--remove", "hosts")
     lab["db4"].sh(f"touch {DATA}/node-db4/notes")
     lab.kvctl(*clean)
     assert lab["db4"].sh(f"find {DATA} /etc/credstore -type f").split() == [f"{DATA}/node-db4/notes"]

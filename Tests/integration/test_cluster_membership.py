@@ -10,14 +10,15 @@ from lab_load import Load
 pytestmark = pytest.mark.extended
 
 THREE, FOUR = ("db1", "db2", "db3"), ("db1", "db2", "db3", "db4")
+REMOVE = ("--remove", "hosts")
 
 
 def apply(lab, *flags, code=0):
     return json.loads(lab.apply("-o", "json", *flags, code=code).stdout)
 
 
-def refusals(lab):
-    result = apply(lab, code=7)
+def refusals(lab, *flags):
+    result = apply(lab, *flags, code=7)
     assert not result["changed"]
     return {refusal["code"] for refusal in result["refusals"]}
 
@@ -46,11 +47,11 @@ def test_controllers_grow_move_and_shrink_under_load(tmp_path, packages):
         lab.write_topology(FOUR, controllers=["db2"])
         lab.apply()
         lab.write_topology(FOUR, controllers=["db1"])
-        assert refusals(lab) == {"controllers"}
+        assert refusals(lab, *REMOVE) == {"controllers"}
         with Load(lab) as load:
             for controllers in THREE, ("db1", "db3", "db4"), ("db4",):
                 lab.write_topology(FOUR, controllers=controllers)
-                converge(lab, hosts=FOUR, controllers=controllers)
+                converge(lab, *REMOVE, hosts=FOUR, controllers=controllers)
         load.check()
         assert "kvcontrollerd.service" not in lab["db2"].daemons()
         lab.write_topology(FOUR, controllers=("db2", "db3", "db4"))
@@ -72,7 +73,7 @@ def test_a_wiped_host_rejoins_and_a_dead_one_is_replaced(tmp_path, packages):
         lab.cut_off("db3")
         rest = ("db1", "db2", "db4")
         lab.write_topology(rest, controllers=rest)
-        converge(lab, hosts=rest, controllers=rest)
+        converge(lab, *REMOVE, hosts=rest, controllers=rest)
         load.check()
 
 
@@ -99,11 +100,11 @@ def test_spares_disks_and_a_host_that_returns(tmp_path, packages):
                     ("name: shop", "name: store", "otherCluster"), ("  - {name: db4", "#", "tooFewNodes")]:
                 edit(lab, "  - {name: db3", "#")
                 edit(lab, old, new)
-                assert refusals(lab) == {code}
+                assert refusals(lab, *REMOVE) == {code}
                 lab.operator.write("cluster.yaml", whole)
 
             edit(lab, "  - {name: db4", "#")
-            converge(lab, hosts=THREE, controllers=["db1"])
+            converge(lab, *REMOVE, hosts=THREE, controllers=["db1"])
             lab.operator.write("cluster.yaml", whole)
             assert refusals(lab) == {"staleData"}
             lab["db4"].sh("mv /var/lib/rangekeeper/node-db4 /srv/former")

@@ -38,11 +38,11 @@ def test_outdated_copies_are_refused_and_a_removed_host_rejoins(tmp_path):
         lab.write_topology(THREE, BACKUP, ["db1"])
         lab.operator.run("sh", "-c", released, timeout=400).check_returncode()
 
-        # The hosts have no history yet.
         assert refusals(lab, "no-backup.yaml") == ["removal"]
         assert "removes [backup]" in lab.kvctl("cluster", "apply", "no-backup.yaml", "--remove", "backup", "--dry-run").stdout
         lab.write_topology(controllers=["db1"])
-        assert removals(apply(lab, "--dry-run")) == [("backup", None)]
+        assert refusals(lab) == ["removal"]
+        assert removals(apply(lab, "--remove", "backup", "--dry-run")) == [("backup", None)]
         lab.write_topology(THREE, BACKUP, ["db1"])
         assert not apply(lab)["changed"]
 
@@ -55,19 +55,18 @@ def test_outdated_copies_are_refused_and_a_removed_host_rejoins(tmp_path):
 
         lab.operator.sh("""cp cluster.yaml four.yaml; cp three.yaml again.yaml; cp three.yaml edited.yaml
                            echo 'settings: {cluster: {repair.after: 7m}}' >> edited.yaml""")
-        assert refusals(lab, "three.yaml") == refusals(lab, "again.yaml") == ["superseded", "removal"]
-        assert refusals(lab, "edited.yaml") == refusals(lab, "three.yaml", "--revert") == ["removal"]
-        assert removals(apply(lab, "three.yaml", "--revert", "--remove", "hosts", "--dry-run")) == [("hosts", "db4")]
+        for name in "three.yaml", "again.yaml", "edited.yaml":
+            assert refusals(lab, name) == ["removal"]
+        assert removals(apply(lab, "three.yaml", "--remove", "hosts", "--dry-run")) == [("hosts", "db4")]
         assert "db4" in lab.kvctl("cluster", "restart", "three.yaml", "--dry-run").stderr
         lab.apply("--remove", "host", code=2)
 
         lab.write_topology(THREE, BACKUP, ["db1"])
-        assert refusals(lab, "--remove", "none") == ["removal"]
-        assert removals(apply(lab)) == [("hosts", "db4")]
+        assert refusals(lab) == refusals(lab, "--remove", "none") == ["removal"]
+        assert removals(apply(lab, "--remove", "hosts")) == [("hosts", "db4")]
 
-        assert refusals(lab, "four.yaml") == ["superseded"]
-        assert refusals(lab, "four.yaml", "--revert") == ["staleData"]
-        report = apply(lab, "four.yaml", "--revert", "--rejoin", "db4")
+        assert refusals(lab, "four.yaml") == ["staleData"]
+        report = apply(lab, "four.yaml", "--rejoin", "db4")
         assert [host["zone"] for host in report["hosts"]] == [f"zone-{number}" for number in range(1, 5)]
         assert [node["state"] for node in lab.json("nodes")["nodes"]] == ["up"] * 4
         (kept,) = lab["db4"].path("/var/lib/rangekeeper").glob("node-db4.removed-*")

@@ -183,7 +183,7 @@ def test_passwords_are_exchanged_without_a_gap(cluster, add_user, tmp_path):
         client.set("other", "x")
 
     new = tmp_path / "password"
-    new.write_text("new\r\n", encoding="utf-16")
+    new.write_text("new\r\n", encoding="utf-16-le")
     unread = cluster.kvctl("user", "password", "app", "--password-file", new)
     assert unread.returncode == REFUSED and "UTF-8" in unread.stderr, unread
     new.write_text("new\r\n", encoding="utf-8-sig")

@@ -372,8 +372,6 @@ SAVED = {
     "with a mark in front, for Windows": lambda text: text.replace("\n", "\r\n").encode("utf-8-sig"),
     "as Unicode by Notepad": lambda text: ("\ufeff" + text.replace("\n", "\r\n")).encode("utf-16-le"),
     "as Unicode big endian": lambda text: ("\ufeff" + text).encode("utf-16-be"),
-    "as UTF-16 without a mark": lambda text: text.encode("utf-16-le"),
-    "with a remark in an older code": lambda text: b"# f\xfcr alle\n" + text.encode(),
     "without its last line end": lambda text: text.rstrip().encode(),
     "glued behind another file": lambda text: b"\xef\xbb\xbf# first\n" + text.encode("utf-8-sig"),
 }
@@ -442,7 +440,9 @@ REFUSED = [
      ['3: repair = "true": must be one of off, auto', '5: replicas.default = "three": must be one of 1, 3, 5']),
     ("kvnode", NODE.replace("node-1", "node 1 (new)"),
      ["1: name = \"node 1 (new)\": a name may contain only letters, digits, '-', '_' and '.'"]),
-    ("kvnode", NODE + "zone = Z\udcfcrich\n", ["4: not UTF-8 text; save the file as UTF-8"]),
+    ("kvnode", NODE + "zone = Z\udcfcrich\n", ["4: byte 0xfc at offset 62 is not valid UTF-8; save the file as UTF-8"]),
+    ("kvnode", "# f\udcfcr alle\n" + NODE, ["1: byte 0xfc at offset 3 is not valid UTF-8; save the file as UTF-8"]),
+    ("kvrouter", ROUTER + "[auth]\npassword =\n", ['4: auth.password = "(secret)": a secret must not be empty']),
 ]
 
 #: What the first release ran with: the whole file, a value that it goes on with, and the warning.

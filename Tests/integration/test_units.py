@@ -81,7 +81,9 @@ def test_the_example_is_right_and_names_only_what_exists(program, tmp_path):
     lines = [re.sub(r"^# ([a-z.]+ = )", r"\1", line) for line in example.read_text().splitlines()]
     everything = tmp_path / "everything.ini"
     everything.write_text("\n".join(lines))
-    checked = run(program, "--config", everything, "--check-config")
+    # The controllers of a new cluster must share a root secret.
+    (tmp_path / "security.seal").write_text("5e" * 32)
+    checked = run(program, "--config", everything, "--check-config", env={"CREDENTIALS_DIRECTORY": str(tmp_path)})
     assert checked.returncode == 0, checked.stderr
     assert lines != example.read_text().splitlines()
 

@@ -1,6 +1,7 @@
 import Cryptography
 import KVBase
 import ObjectStore
+import TextDecoding
 
 /// The master keys of backup encryption, from which each object's key is derived. New objects are encrypted with the
 /// last key; the others serve to decrypt older objects.
@@ -21,8 +22,12 @@ public struct ArchiveKeys: Sendable {
 
     /// Parses one key of 64 hexadecimal digits per line. Blank lines and `#` comments are ignored.
     public init(text: String) throws(DatabaseError) {
-        let lines = text.trimmingPrefix("\u{FEFF}")
-            .split(omittingEmptySubsequences: false, whereSeparator: \.isNewline)
+        try self.init(content: Bytes(text.utf8))
+    }
+
+    /// Parses the content of a key file, as `init(text:)` does.
+    public init(content: Bytes) throws(DatabaseError) {
+        let lines = try SecretText.lines(of: content, named: "the backup key file")
         for (number, line) in lines.enumerated() {
             let digits = line.filter { !$0.isWhitespace }
             guard !digits.isEmpty, !digits.hasPrefix("#") else { continue }
@@ -48,12 +53,7 @@ public struct ArchiveKeys: Sendable {
             return
         }
         do throws(DatabaseError) {
-            let bytes = try DirectoryStore.read(file: file)
-            guard !bytes.starts(with: [0xFF, 0xFE]), !bytes.starts(with: [0xFE, 0xFF]) else {
-                throw DatabaseError(
-                    .invalidRequest, "the backup key file is in UTF-16; save it as UTF-8")
-            }
-            try self.init(text: String(decoding: bytes, as: UTF8.self))
+            try self.init(content: DirectoryStore.read(file: file))
         } catch {
             throw DatabaseError(
                 error.code,

@@ -2,6 +2,7 @@
 
 import Glibc
 import KVBase
+import TextDecoding
 
 enum CredentialSource: Hashable {
     case keys(S3Keys)
@@ -85,12 +86,19 @@ enum CredentialSource: Hashable {
         String]]
     {
         let bytes = try DirectoryStore.read(file: file)
-        let text = String(
-            decoding: bytes.dropFirst(bytes.starts(with: [0xEF, 0xBB, 0xBF]) ? 3 : 0), as: UTF8.self
-        )
+        let lines: [String]
+        do throws(SecretText.Problem) {
+            lines = try SecretText.lines(of: bytes)
+        } catch {
+            // An empty file has no profiles, which the callers report if they need one.
+            guard error == .empty else {
+                throw DatabaseError(.invalidRequest, "\(file) \(error.message)")
+            }
+            lines = []
+        }
         var profiles: [String: [String: String]] = [:]
         var section = ""
-        for line in text.split(whereSeparator: \.isNewline).map(trimmed) {
+        for line in lines.map(trimmed) {
             if line.hasPrefix("[") {
                 let words = line.dropFirst().prefix { $0 != "]" }.split(
                     whereSeparator: \.isWhitespace)

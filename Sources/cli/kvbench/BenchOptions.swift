@@ -114,8 +114,10 @@ struct BenchOptions {
                 continue
             }
             guard Self.flags.contains(flag) else { throw UsageError("unknown flag '\(flag)'") }
-            guard let value = parts.count == 2 ? String(parts[1]) : rest.popFirst() else {
-                throw UsageError("\(flag) needs a value")
+            let given =
+                parts.count == 2 ? String(parts[1]) : FlagValue.take(from: &rest) { $0 == "-h" }
+            guard let value = given else {
+                throw UsageError(FlagValue.missing(for: flag, before: rest))
             }
             try parseFlag(flag, value)
         }

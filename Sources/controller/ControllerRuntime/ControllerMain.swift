@@ -128,7 +128,7 @@ public enum ControllerMain {
         if CommandLine.arguments.dropFirst() == [ForecastChild.argument] { ForecastChild.run() }
         let daemon = DaemonContext.start(
             name: "kvcontrollerd", summary: "The metadata store and controller of Rangekeeper.",
-            settings: settings
+            settings: settings, checkFiles: checkFiles
         ) { (settings) throws(DatabaseError) in try ControllerServerSettings(settings).warnings }
         let log = daemon.log.component("controller")
         let metrics = ControllerMetrics(daemon.metrics)
@@ -174,6 +174,10 @@ public enum ControllerMain {
         }
         daemon.ready { metrics.sentence(raftMetrics, obstacle: pages.obstacle) }
         daemon.runUntilStopped()
+    }
+
+    private static func checkFiles(_ settings: Settings) throws(DatabaseError) {
+        try Credentials.check(ControllerServerSettings(settings).keyring)
     }
 
     private static func createDirectory(_ path: String) throws(DatabaseError) {

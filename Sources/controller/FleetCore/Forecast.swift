@@ -2,6 +2,7 @@
 // are in milliseconds, and times in milliseconds since 1970.
 
 import KVBase
+import SettingsCore
 
 public struct Forecast: Hashable, Sendable, Codable {
     /// A node's load and size at one time.
@@ -92,7 +93,9 @@ public struct Forecast: Hashable, Sendable, Codable {
 extension Forecast.Advice {
     /// The advice as a shell command, such as `kvctl split orders --shard 3 --at k --to new`.
     public var commandLine: String {
-        func flag(_ name: String, _ value: String?) -> [String] { value.map { [name, $0] } ?? [] }
+        func flag(_ name: String, _ value: String?) -> [String] {
+            value.map { FlagValue.words(name, $0) } ?? []
+        }
         return switch verb {
         case "split":
             Shell.kvctl(

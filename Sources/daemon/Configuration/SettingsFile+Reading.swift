@@ -3,11 +3,21 @@
 import Glibc
 import KVBase
 @_exported import SettingsCore  // Its types are part of this module's interface.
+import TextDecoding
 
 extension SettingsFile {
     /// Reads the file at `path`, for a program with these `settings`.
     init(path: String, settings: [Setting]) throws(ConfigurationError) {
-        try self.init(Self.content(of: path), path: path, settings: settings)
+        let content = try Self.content(of: path)
+        let text: String
+        do throws(TextDecodingError) {
+            text = try TextDecoder.text(of: content)
+        } catch {
+            let location = path + (error.line.map { ":\($0)" } ?? "")
+            throw ConfigurationError(
+                ["\(location): \(error.causeAndAdvice)"], exitCode: .configuration)
+        }
+        try self.init(text, path: path, settings: settings)
     }
 
     /// Reads a file of at most a megabyte.

@@ -1,5 +1,6 @@
 import Glibc
 import KVBase
+import TextDecoding
 
 /// Reads a program's settings from its defaults, file, credentials, environment and flags; later ones override. Beside
 /// the declared settings it understands `--config PATH` (and `PROGRAM_CONFIG`), `--check-config`, `--help` and
@@ -59,22 +60,13 @@ public struct SettingsLoader: Sendable {
                     try? SettingValue.parse(text, as: setting.kind)
                 }, origin: .builtIn)
         }
-        if let path = flags.config ?? environment["\(program)_config".uppercased()] {
+        if let path = flags.config ?? environment[variable(named: "config")] {
             try applyFile(path, &entries, &problems, &warnings)
         }
         if let directory = environment["CREDENTIALS_DIRECTORY"] {
-            try applyCredentials(directory, &entries, &problems)
+            applyCredentials(directory, &entries, &problems)
         }
-        for index in entries.indices {
-            let setting = entries[index].setting
-            let variables = setting.spellings.map { $0.variable(program: program) }
-                .filter { environment[$0] != nil }
-            if let variable = onlySource(variables, of: setting, &problems),
-                let text = environment[variable]
-            {
-                apply(text, .environment(variable: variable), &entries[index], &problems)
-            }
-        }
+        applyEnvironment(environment, &entries, &problems)
         for (index, flag, text) in flags.values {
             apply(text, .flag(flag), &entries[index], &problems)
         }
@@ -195,34 +187,87 @@ public struct SettingsLoader: Sendable {
     /// Applies the credentials that systemd passed, one file each; see systemd.exec(5).
     private func applyCredentials(
         _ directory: String, _ entries: inout [Settings.Entry], _ problems: inout [String]
-    ) throws(ConfigurationError) {
+    ) {
         for index in entries.indices where entries[index].setting.isCredential {
             let setting = entries[index].setting
             let paths = setting.spellings.map { "\(directory)/\($0.name)" }
                 .filter { (path: String) in access(path, F_OK) == 0 }
-            guard let path = onlySource(paths, of: setting, &problems) else { continue }
-            guard !entries[index].setting.isPath else {
-                apply(path, .credential(path: path), &entries[index], &problems)
-                continue
-            }
-            var content = try SettingsFile.content(of: path)
-            // Drop the final newline that editors and `echo` add.
+            guard let path = onlySource(paths, of: setting, &problems),
+                var content = applySecret(
+                    at: path, .credential(path: path), &entries[index], &problems)
+            else { continue }
+            // Release 0.1 dropped only one line feed, so clients may send what precedes it.
             if content.last == 0x0A { content.removeLast() }
-            guard let former = String(validating: content, as: UTF8.self) else {
-                problems.append("\(path): not UTF-8 text")
-                continue
+            if let former = String(validating: content, as: UTF8.self) {
+                entries[index].remember(former: former)
             }
-            // Drop the carriage return and byte order mark that Windows editors add.
-            if content.last == 0x0D { content.removeLast() }
-            if content.starts(with: [0xEF, 0xBB, 0xBF]) { content.removeFirst(3) }
-            let text = String(decoding: content, as: UTF8.self)
-            apply(text, .credential(path: path), &entries[index], &problems)
-            entries[index].remember(former: former)
         }
     }
 
-    /// Returns the first of `sources`, the environment variables or credential files that set `setting`. If both its
-    /// name and its alias are used, it reports a problem, because neither takes precedence.
+    /// Applies the variables that name a setting or the file of a secret, and reports all others that have the
+    /// program's prefix.
+    private func applyEnvironment(
+        _ environment: [String: String], _ entries: inout [Settings.Entry],
+        _ problems: inout [String]
+    ) {
+        var known = [variable(named: "config")]
+        for index in entries.indices {
+            let setting = entries[index].setting
+            let direct = setting.spellings.map { $0.variable(program: program) }
+            let files = setting.isCredential ? direct.map { $0 + "_FILE" } : []
+            known += direct + files
+            let given = (direct + files).filter { environment[$0] != nil }
+            guard let name = onlySource(given, of: setting, &problems), let text = environment[name]
+            else { continue }
+            if files.contains(name) {
+                _ = applySecret(at: text, .environment(variable: name), &entries[index], &problems)
+            } else {
+                apply(text, .environment(variable: name), &entries[index], &problems)
+            }
+        }
+        let prefix = variable(named: "")
+        for (name, value) in environment.sorted(by: { $0.key < $1.key })
+        where name.hasPrefix(prefix) && !known.contains(name)
+            && !ServiceLinks.contains(name, value: value)
+        {
+            let nearest = Suggestion.nearest(to: name, among: known)
+            problems.append(
+                "unknown environment variable \(name)"
+                    + (nearest.map { "; the nearest known one is \($0.word)" } ?? ""))
+        }
+    }
+
+    private func variable(named name: String) -> String { "\(program)_\(name)".uppercased() }
+
+    /// Gives a path setting the `path` of a secret's file, and any other setting the secret in it. Returns the file's
+    /// content if a valid secret was read from it.
+    private func applySecret(
+        at path: String, _ origin: Settings.Origin, _ entry: inout Settings.Entry,
+        _ problems: inout [String]
+    ) -> Bytes? {
+        guard !entry.setting.isPath else {
+            apply(path, origin, &entry, &problems)
+            return nil
+        }
+        let prefix = origin == .credential(path: path) ? "" : "\(origin): "
+        let content: Bytes
+        do throws(ConfigurationError) {
+            content = try SettingsFile.content(of: path)
+        } catch {
+            problems += error.messages.map { prefix + $0 }
+            return nil
+        }
+        do throws(SecretText.Problem) {
+            apply(try SecretText.line(of: content), origin, &entry, &problems)
+            return content
+        } catch {
+            problems.append("\(prefix)\(path) \(error.message)")
+            return nil
+        }
+    }
+
+    /// Returns the first of `sources`, the environment variables or credential files that set `setting`. If there are
+    /// several, such as its name and its alias, it reports a problem, because none takes precedence.
     private func onlySource(_ sources: [String], of setting: Setting, _ problems: inout [String])
         -> String?
     {
@@ -240,6 +285,9 @@ public struct SettingsLoader: Sendable {
         do throws(DatabaseError) {
             entry.origin = origin
             entry.former = nil
+            if entry.setting.isSecret, text.isEmpty {
+                throw DatabaseError(.invalidRequest, "a secret must not be empty")
+            }
             entry.value = try SettingValue.parse(text, as: entry.setting.kind)
             if case .bytes = entry.setting.kind {
                 let name = entry.setting.name
@@ -286,7 +334,7 @@ public struct SettingsLoader: Sendable {
             case "--version": flags.wantsVersion = true
             case "--check-config": flags.wantsCheck = true
             case "--config":
-                guard let path = value ?? rest.popFirst() else {
+                guard let path = value ?? Self.value(from: &rest) else {
                     throw usage("--config needs a path")
                 }
                 flags.config = path
@@ -295,9 +343,9 @@ public struct SettingsLoader: Sendable {
                     // A boolean flag needs no value, but takes a following `true` or `false`.
                     let takesNext =
                         !settings[index].isBoolean || ["true", "false"].contains(rest.first)
-                    if value == nil, takesNext { value = rest.popFirst() }
+                    if value == nil, takesNext { value = Self.value(from: &rest) }
                     guard let text = value ?? (settings[index].isBoolean ? "true" : nil) else {
-                        throw usage("\(name) needs a value")
+                        throw usage(FlagValue.missing(for: name, before: rest))
                     }
                     flags.values.append((index, name, text))
                 } else if value == nil, name.hasPrefix("--no-"),
@@ -316,6 +364,10 @@ public struct SettingsLoader: Sendable {
             }
         }
         return flags
+    }
+
+    private static func value(from rest: inout ArraySlice<String>) -> String? {
+        FlagValue.take(from: &rest) { $0 == "-h" }
     }
 
     private func usage(_ why: String) -> ConfigurationError {
@@ -338,9 +390,9 @@ public struct SettingsLoader: Sendable {
             \(program.uppercased())_SECTION_KEY in the environment and as --section-key on the command
             line; the later ones override. For those marked [credential] the file section.key in the
             directory CREDENTIALS_DIRECTORY (systemd's LoadCredential=) comes after the INI file: its
-            content, or its path for a PATH setting. SIGHUP reloads the settings: those
-            marked [reload] take effect, the others wait for the next start. An alias works
-            wherever the name does.
+            content, or its path for a PATH setting. \(program.uppercased())_SECTION_KEY_FILE may name such a
+            file too. SIGHUP reloads the settings: those marked [reload] take effect, the others wait
+            for the next start. An alias works wherever the name does.
 
             Settings:
 

@@ -73,9 +73,11 @@ public final class DaemonContext: Sendable {
     /// `--check-config`, it prints the result and exits with 0, 2 (command line) or 78
     /// (configuration). Besides `settings`, every daemon has those of `CommonSettings`. `validate`
     /// checks the settings as a whole whenever they are read, and throws `.unauthenticated` if a
-    /// secret is missing.
+    /// secret is missing. `checkFiles` reads the files that only a start reads, and writes nothing;
+    /// `--check-config` calls it.
     public static func start(
-        name: String, summary: String, settings: [Setting], validate: @escaping Validation,
+        name: String, summary: String, settings: [Setting],
+        checkFiles: (Settings) throws(DatabaseError) -> Void, validate: @escaping Validation,
         arguments: [String] = CommandLine.arguments
     ) -> DaemonContext {
         let loader = SettingsLoader(
@@ -92,8 +94,9 @@ public final class DaemonContext: Sendable {
             case .check(let settings):
                 ownership = StateDirectories(settings, declared: loader.settings).problems
                 // systemd 252 hides the credentials from ExecReload=, which gets MAINPID.
-                let warnings = try check(
-                    settings, validate, seesSecrets: environment["MAINPID"] == nil)
+                let precedesReload = environment["MAINPID"] != nil
+                let warnings = try check(settings, validate, seesSecrets: !precedesReload)
+                if !precedesReload { try check(files: checkFiles, of: settings) }
                 // systemd runs this check before each reload, so a success is not logged.
                 if Log.isJournal(STDOUT_FILENO) { exit(0) }
                 writeAll(STDOUT_FILENO, settings.report())
@@ -129,10 +132,20 @@ public final class DaemonContext: Sendable {
         } catch {
             // Only the running daemon sees the secrets, and it checks everything again when it reloads.
             if error.code == .unauthenticated, !seesSecrets { return [error.message] }
-            // Validation also reads stored files, which may be damaged.
-            throw ConfigurationError(
-                [error.message], exitCode: error.fault == .damaged ? .storage : .configuration)
+            throw refusal(error)
         }
+    }
+
+    private static func check(
+        files: (Settings) throws(DatabaseError) -> Void, of settings: Settings
+    ) throws(ConfigurationError) {
+        do throws(DatabaseError) { try files(settings) } catch { throw refusal(error) }
+    }
+
+    /// The checks also read stored files, which may be damaged.
+    private static func refusal(_ error: DatabaseError) -> ConfigurationError {
+        ConfigurationError(
+            [error.message], exitCode: error.fault == .damaged ? .storage : .configuration)
     }
 
     private init(

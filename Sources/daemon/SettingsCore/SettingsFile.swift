@@ -1,5 +1,3 @@
-import KVBase
-
 /// A parsed settings file: sections, `key = value` lines, and comments after `#` or `;`. A list may
 /// continue in indented lines, in lines that begin with `- `, and after a final `\`.
 public struct SettingsFile {
@@ -19,10 +17,10 @@ public struct SettingsFile {
     /// Warnings about lines that are irregular and have no effect.
     public private(set) var warnings: [String] = []
 
-    public init(_ content: Bytes, path: String, settings: [Setting]) throws(ConfigurationError) {
+    public init(_ content: String, path: String, settings: [Setting]) throws(ConfigurationError) {
         var section = ""
         var above: (setting: Setting, written: Substring)?
-        for (index, raw) in try Self.lines(content, path: path).enumerated() {
+        for (index, raw) in TextLines.split(content).enumerated() {
             former.take(raw)
             let line = TextLines.plain(raw)
             let text = line.trimmed
@@ -97,17 +95,6 @@ public struct SettingsFile {
         // As in `host:port`.
         return text[text.index(after: separator)...].first?.isWhitespace == false
     }
-
-    private static func lines(_ content: Bytes, path: String) throws(ConfigurationError) -> [String]
-    {
-        do {
-            return try TextLines.decode(content)
-        } catch {
-            throw ConfigurationError(
-                ["\(path):\(error.line): \(error.message)"], exitCode: .configuration)
-        }
-    }
-
 }
 
 extension StringProtocol {

@@ -23,8 +23,10 @@ public enum Suggestion {
         return name
     }
 
-    private static func nearest(to word: String, among known: [String]) -> (String, edits: Int)? {
-        known.map { ($0, edits: distance(word, $0)) }.min { $0.edits < $1.edits }
+    public static func nearest(to word: String, among known: [String]) -> (
+        word: String, edits: Int
+    )? {
+        known.map { (word: $0, edits: distance(word, $0)) }.min { $0.edits < $1.edits }
     }
 
     /// Levenshtein's distance with swaps of neighbours (optimal string alignment).

@@ -10,10 +10,10 @@ public enum TopologyFile {
         !text.isEmpty && !TextRule.containsPassword(text) && TextRule.ssh.violation(by: text) == nil
     }
 
-    /// Reads and validates a topology file. Returns its topology, and a stamp of its content, location and modification
-    /// time. `warn` gets each warning. The file is read only once, because it may be a pipe.
+    /// Reads and validates a topology file. `warn` gets each warning. The file is read only once, because it may
+    /// be a pipe.
     public static func load(_ path: String, warn: (String) -> Void = { _ in })
-        throws(TopologyError) -> (topology: Topology, stamp: FileStamp)
+        throws(TopologyError) -> Topology
     {
         func unreadable() -> TopologyError {
             let hint = errno == ENOENT ? "; `kvctl cluster init` creates a topology file" : ""
@@ -26,11 +26,7 @@ public enum TopologyFile {
         var content = Bytes(repeating: 0, count: bytesMax + 1)
         let count = Int(fread(&content, 1, bytesMax + 1, file))
         guard ferror(file) == 0 else { throw unreadable() }
-        let root = try document(Bytes(content[..<count]), path: path)
-        return (
-            try decode(root, path: path, warn: warn),
-            FileStamp(root, path: path, descriptor: fileno(file))
-        )
+        return try parse(Bytes(content[..<count]), path: path, warn: warn)
     }
 
     public static func parse(_ text: String, path: String = "cluster.yaml") throws(TopologyError)

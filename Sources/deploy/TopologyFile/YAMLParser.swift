@@ -2,6 +2,7 @@
 import CYAML
 import KVBase
 import SettingsCore
+import TextDecoding
 
 struct YAMLNode {
     enum Value {
@@ -74,11 +75,11 @@ struct YAMLParser {
     /// spaces as the daemons' settings files.
     private static func normalized(_ content: Bytes) throws(Problem) -> Bytes {
         do {
-            return try TextLines.decode(content).flatMap {
+            return try TextLines.split(TextDecoder.text(of: content)).flatMap {
                 Bytes(TextLines.plain($0).utf8) + [0x0A]
             }
         } catch {
-            throw Problem(kind: .syntax, line: error.line, message: error.message)
+            throw Problem(kind: .syntax, line: error.line, message: error.causeAndAdvice)
         }
     }
 

@@ -102,7 +102,8 @@ public enum NodeMain {
     /// Runs the daemon; never returns.
     public static func run() -> Never {
         let daemon = DaemonContext.start(
-            name: "kvnode", summary: "The data-plane node of Rangekeeper.", settings: settings
+            name: "kvnode", summary: "The data-plane node of Rangekeeper.", settings: settings,
+            checkFiles: checkFiles
         ) { (settings) throws(DatabaseError) in try NodeSettings(settings).warnings }
         let log = daemon.log.component("node")
         let status = NodeStatus()
@@ -141,6 +142,12 @@ public enum NodeMain {
         }
         daemon.ready { status.sentence() }
         daemon.runUntilStopped()
+    }
+
+    private static func checkFiles(_ settings: Settings) throws(DatabaseError) {
+        let own = try NodeSettings(settings)
+        _ = try DataDirectories(own.dataDirectories)
+        try Credentials.check(own.keyring)
     }
 }
 

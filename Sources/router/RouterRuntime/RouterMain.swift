@@ -93,7 +93,8 @@ public enum RouterMain {
     /// Runs the daemon; never returns.
     public static func run() -> Never {
         let daemon = DaemonContext.start(
-            name: "kvrouter", summary: "The request router of Rangekeeper.", settings: settings
+            name: "kvrouter", summary: "The request router of Rangekeeper.", settings: settings,
+            checkFiles: checkFiles
         ) { (settings) throws(DatabaseError) in
             _ = try RouterOptions(settings, adminPort: nil)
             _ = try KeyringSettings(ofRouter: settings, listening: [])
@@ -137,6 +138,10 @@ public enum RouterMain {
         }
         daemon.ready { status.current.sentence }
         daemon.runUntilStopped()
+    }
+
+    private static func checkFiles(_ settings: Settings) throws(DatabaseError) {
+        try Credentials.check(KeyringSettings(ofRouter: settings, listening: []))
     }
 }
 
@@ -191,8 +196,7 @@ extension RouterOptions {
         let own = settings.optionalString("auth.password").map { Bytes($0.utf8) }
         let former = settings.former.optionalString("auth.password").map { Bytes($0.utf8) }
         core.formerPassword = former == own || former?.isEmpty == true ? nil : former
-        // If the whole password was parsed as a comment, an empty password must not be accepted.
-        core.password = own?.isEmpty == true ? core.formerPassword ?? own : own
+        core.password = own
         core.takesOnlyTLS = settings.boolean("clients.tls-only")
         proxies = settings.list("proxy.from").compactMap(HostNetwork.init)
         core.tuning.requestDeadline = settings.duration("request.deadline")

@@ -35,7 +35,7 @@ public struct JoinToken: Hashable, Sendable {
         return Self.prefix + Self.replacing("+/", by: "-_", in: text)
     }
 
-    /// Parses a token, ignoring white space, quotes and a byte order mark. Throws `.invalidRequest` with the cause.
+    /// Parses a token, ignoring white space, quotes and invisible characters. Throws `.invalidRequest` with the cause.
     public init(_ text: String, checksum: (Bytes) -> UInt32) throws(DatabaseError) {
         let allowed = text.unicodeScalars.filter {
             $0.isASCII && !$0.properties.isWhitespace && $0 != "\"" && $0 != "'" && $0.value >= 32

@@ -9,6 +9,7 @@ import Glibc
 import KVBase
 import ReplicatedLog
 import SecurityCore
+import TextDecoding
 
 /// A daemon's keys and certificates. A node keeps a copy on each disk, to survive losing one.
 public struct SecurityDirectory: Sendable {
@@ -219,9 +220,10 @@ public enum RootSecretText {
         return Bytes(text.utf8)
     }
 
-    /// Parses the text, ignoring white space. Returns nil unless it consists of whole secrets.
-    public static func decode(_ text: Bytes) -> Bytes? {
-        let digits = text.filter { ![0x20, 0x09, 0x0A, 0x0D].contains($0) }
+    /// Parses the content of a file, ignoring white space. Returns nil unless it consists of whole secrets.
+    public static func decode(_ content: Bytes) -> Bytes? {
+        guard let lines = try? SecretText.lines(of: content) else { return nil }
+        let digits = Bytes(String(lines.joined().filter { !$0.isWhitespace }).utf8)
         guard !digits.isEmpty, digits.count % (2 * RootSecret.secretByteCount) == 0 else {
             return nil
         }

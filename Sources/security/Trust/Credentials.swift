@@ -8,6 +8,7 @@ import KVBase
 import ReplicatedLog
 import SecurityCore
 import SecurityFiles
+import TextDecoding
 
 /// A daemon's keys, certificates and security state. It can be read before there is an event loop.
 public struct Credentials: Sendable {
@@ -41,6 +42,24 @@ public struct Credentials: Sendable {
     /// Loads the credentials from their files, with blocking I/O. A controller also durably stores a new root secret,
     /// or a new cluster's security state. Throws, with the remedy, if the daemon cannot start.
     public init(_ settings: KeyringSettings) throws(DatabaseError) {
+        try self.init(reading: settings)
+        // A root secret and a new cluster's state are durable before anything is signed with them.
+        if settings.identity.kind == .controller, !unsaved.isEmpty {
+            try SecurityDirectory(settings.directories).write(content, unsaved)
+            unsaved = []
+        }
+        if let neighbour = Self.neighbour(settings) {
+            join(neighbour, at: EventLoop.wallClockNanoseconds() / 1_000_000)
+        }
+        recordIssuers()
+    }
+
+    /// Reads all that `init` reads and throws the same errors, but writes nothing.
+    public static func check(_ settings: KeyringSettings) throws(DatabaseError) {
+        _ = try Credentials(reading: settings)
+    }
+
+    private init(reading settings: KeyringSettings) throws(DatabaseError) {
         self.settings = settings
         let read = try SecurityDirectory(settings.directories).read()
         (content, warnings) = read
@@ -52,12 +71,8 @@ public struct Credentials: Sendable {
         } else {
             forgetFormerName()
         }
-        if settings.identity.kind == .controller { try found() }
+        if settings.identity.kind == .controller { try loadRootSecret() }
         state = content.state ?? strictest
-        if let neighbour = Self.neighbour(settings) {
-            join(neighbour, at: EventLoop.wallClockNanoseconds() / 1_000_000)
-        }
-        recordIssuers()
     }
 
     /// Drops the stored key and certificates if they name another identity, so that a renamed daemon joins with a new
@@ -94,7 +109,7 @@ public struct Credentials: Sendable {
             guard let text = try DurableFile.read(path) else {
                 throw DatabaseError(.invalidRequest, "there is no file \(path)")
             }
-            return try JoinToken(String(decoding: text, as: UTF8.self)) { crc32c($0) }
+            return try JoinToken(SecretText.lines(of: text, named: path).joined()) { crc32c($0) }
         }
     }
 
@@ -184,14 +199,7 @@ public struct Credentials: Sendable {
     // MARK: Founding
 
     /// For a controller: adopts the configured root secret, and creates the security state of a new cluster if that
-    /// must require authentication. Both are durable before anything is signed with them.
-    private mutating func found() throws(DatabaseError) {
-        try loadRootSecret()
-        guard !unsaved.isEmpty else { return }
-        try SecurityDirectory(settings.directories).write(content, unsaved)
-        unsaved = []
-    }
-
+    /// must require authentication.
     private mutating func loadRootSecret() throws(DatabaseError) {
         if content.rootSecret == nil, let path = settings.rootSecretFile {
             guard let bytes = try DurableFile.read(path),

@@ -210,8 +210,8 @@ def install_makes_a_cluster():
         folder.mkdir(exist_ok=True)
         (folder / "disk.conf").write_text("[Service]\nEnvironment=KVCONTROLLERD_DISK_NOTICE_PERCENT=95\n")
     systemctl("daemon-reload")
-    page.run("kvcontrollerd --config", says="peers = controller-1=10.0.1.1:7300,")
     page.run("install -D -m 600 /dev/stdin")
+    page.run("kvcontrollerd --config", says="peers = controller-1=10.0.1.1:7300,")
     page.run("systemctl enable --now kvcontrollerd")
     systemctl("start", *CONTROLLERS)
 

@@ -101,7 +101,7 @@ import TopologyFile
     @Test func aNodeMustBeNamedLikeItsUnit() throws {
         var host = try hosts()[0]
         #expect(throws: DeployError.self) {
-            try host.add(.init(role: .node, name: "a"), file: Array("name = b".utf8))
+            try host.add(.init(role: .node, name: "a"), file: "name = b")
         }
     }
 
@@ -112,7 +112,7 @@ import TopologyFile
                 ssh: host.ssh, hostname: "vm", version: "0.4.0", daemons: [])
             for file in original.desired(host).files {
                 if let daemon = host.daemons.first(where: { $0.settingsPath == file.path }) {
-                    try installed.add(daemon, file: Array(file.content.utf8))
+                    try installed.add(daemon, file: file.content)
                 } else if file.kind == .socket {
                     (installed.socketDropIns, installed.socketOverride) = (
                         file.content, file.content

@@ -76,7 +76,8 @@ import TopologyFile
                 .environment("TOKEN"), .file("pagerduty.key"), .environment("SMTP"),
                 .file("slack.url"), .file("token"),
             ])
-        #expect(secrets[2].content(from: Bytes(" a b \r\n".utf8)) == Bytes(" a b ".utf8))
+        let passwords = topology.secretReferences.filter(\.isPassword).map(\.source)
+        #expect(secrets.allSatisfy { passwords.contains($0.source) })
     }
 
     @Test func besidePrometheusItListensOnLoopback() throws {

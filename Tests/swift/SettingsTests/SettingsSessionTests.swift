@@ -108,7 +108,7 @@ extension Setting {
     /// No text is wrong.
     fileprivate var takesAnything: Bool {
         switch kind {
-        case .string, .list: true
+        case .string, .list: !isSecret
         default: false
         }
     }

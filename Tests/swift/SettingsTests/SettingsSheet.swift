@@ -31,7 +31,8 @@ struct SettingsSheet {
                     return nil
                 }
                 while true {
-                    let drawn = DrawnSetting(setting.kind, &random)
+                    var drawn = DrawnSetting(setting.kind, &random)
+                    if setting.isSecret, drawn.text.isEmpty { drawn.value = nil }
                     let isMissing = setting.isRequired && drawn.value == .list([])
                     if !isMissing, mayBeWrong || drawn.value != nil { return (setting, drawn) }
                 }

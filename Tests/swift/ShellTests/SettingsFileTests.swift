@@ -96,9 +96,16 @@ private func utf16(_ text: String, mark: [UInt8], isLittle: Bool) -> [UInt8] {
         try expectClean(Array(clean.replacing("\n", with: "\r").utf8))
         try expectClean(utf16(windows, mark: [0xFF, 0xFE], isLittle: true))
         try expectClean(utf16(clean, mark: [0xFE, 0xFF], isLittle: false))
-        try expectClean(utf16(clean, mark: [], isLittle: true))
-        // A remark in an older code: nobody reads it.
-        try expectClean(Array("# f".utf8) + [0xFC] + Array("r alle\n".utf8) + Array(clean.utf8))
+    }
+
+    @Test func noEncodingIsGuessed() {
+        let latin = Array("# f".utf8) + [0xFC] + Array("r alle\n".utf8) + Array(clean.utf8)
+        for content in [utf16(clean, mark: [], isLittle: true), latin] {
+            let error = #expect(throws: ConfigurationError.self) {
+                try load(content, in: directory)
+            }
+            #expect(error?.messages.first?.hasPrefix(directory.path + "/settings.ini:1: ") == true)
+        }
     }
 
     @Test(arguments: [
@@ -170,7 +177,7 @@ private func utf16(_ text: String, mark: [UInt8], isLittle: Bool) -> [UInt8] {
         ("one ;two", "one", "one", true), ("one #two", "one", "one #two", true),
         ("\"one #two\"", "one #two", "\"one #two\"", false),
         ("one;two#", "one;two#", "one;two#", false),
-        ("#one", "#one", "#one", false), (";one", "", "", true), ("\"one", "\"one", "\"one", false),
+        ("#one", "#one", "#one", false), ("\"one", "\"one", "\"one", false),
         ("'one", "'one", "'one", false),
     ])
     func passwordsKeepTheirSigns(

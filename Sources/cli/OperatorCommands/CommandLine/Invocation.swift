@@ -155,8 +155,12 @@ struct Invocation {
             flags[flag.replacedBy ?? flag.name, default: []].append("")
             return
         }
-        guard let value = parts.count == 2 ? String(parts[1]) : rest.popFirst() else {
-            throw usage("--\(flag.name) needs a value")
+        let given =
+            parts.count == 2
+            ? String(parts[1])
+            : FlagValue.take(from: &rest) { [command] in command.flag($0) != nil }
+        guard let value = given else {
+            throw usage(FlagValue.missing(for: "--\(flag.name)", before: rest))
         }
         guard flag.choices.isEmpty || flag.choices.contains(value) else {
             throw usage(

@@ -17,7 +17,7 @@ struct KnownTopology {
     static func find(_ invocation: Invocation) throws(Failure) -> KnownTopology? {
         if let path = invocation.string(flag.name) {
             do {
-                return KnownTopology(topology: try TopologyFile.load(path).topology, path: path)
+                return KnownTopology(topology: try TopologyFile.load(path), path: path)
             } catch {
                 throw Failure(.usage, error.description)
             }
@@ -28,7 +28,7 @@ struct KnownTopology {
         let saved = contexts.contexts.sorted { $0.key < $1.key }.map(\.value)
             .filter { $0.controllers.contains(where: controllers.contains) }.compactMap(\.topology)
         for path in saved + ["cluster.yaml"] {
-            guard let topology = try? TopologyFile.load(path).topology,
+            guard let topology = try? TopologyFile.load(path),
                 topology.controllerAddresses.contains(where: { controllers.contains("\($0)") })
             else { continue }
             return KnownTopology(topology: topology, path: path)

@@ -2,6 +2,7 @@
 
 import Glibc
 import KVBase
+import TextDecoding
 
 enum PasswordInput {
     static let flag = Flag.option(
@@ -9,7 +10,8 @@ enum PasswordInput {
         "read the password from a file instead of prompting; - is standard input")
 
     private static let bytesMax = 1_024
-    private static let byteOrderMark: Bytes = [0xEF, 0xBB, 0xBF]
+    /// Allows for the longest password in any encoding, and for blank lines after it.
+    private static let fileBytesMax = 8 * bytesMax
 
     /// Reads a password from `--password-file` or the terminal. A new password is asked for twice.
     static func read(
@@ -29,16 +31,15 @@ enum PasswordInput {
     }
 
     static func read(file path: String) throws(Failure) -> Bytes {
-        var bytes = try Terminal.read(
-            path, bytesMax: byteOrderMark.count + bytesMax + 2, tooLong: tooLong)
-        guard !bytes.starts(with: [0xFF, 0xFE]), !bytes.starts(with: [0xFE, 0xFF]) else {
-            throw Failure(.refused, "the password is saved as UTF-16: save it as UTF-8")
+        let content = try Terminal.read(path, bytesMax: fileBytesMax, tooLong: tooLong)
+        let password: String
+        do throws(SecretText.Problem) {
+            password = try SecretText.line(of: content)
+        } catch {
+            let name = path == "-" ? "the password on standard input" : "the password file \(path)"
+            throw Failure(.refused, "\(name) \(error.message)")
         }
-        // Windows editors and shells add a byte order mark and CR LF.
-        if bytes.starts(with: byteOrderMark) { bytes.removeFirst(byteOrderMark.count) }
-        if bytes.last == 0x0A { bytes.removeLast() }
-        if bytes.last == 0x0D { bytes.removeLast() }
-        return try checked(bytes)
+        return try checked(Bytes(password.utf8))
     }
 
     private static var tooLong: Failure {

@@ -2,6 +2,7 @@
 
 import Glibc
 import Synchronization
+import TextDecoding
 
 enum Terminal {
     static let outputIsTTY = isatty(1) == 1
@@ -140,6 +141,17 @@ enum Terminal {
             if count == 0 { return bytes }
             bytes += buffer[..<count]
             guard bytes.count <= bytesMax else { throw tooLong }
+        }
+    }
+
+    /// Like `read`, for a text that a person may have saved. Returns it in UTF-8.
+    static func readText(_ path: String, bytesMax: Int, tooLong: Failure) throws(Failure) -> [UInt8]
+    {
+        let content = try read(path, bytesMax: bytesMax, tooLong: tooLong)
+        do throws(TextDecodingError) {
+            return Array(try TextDecoder.text(of: content).utf8)
+        } catch {
+            throw Failure(.usage, "\(path == "-" ? "standard input" : path), \(error.message)")
         }
     }
 }

@@ -1,4 +1,5 @@
 import KVBase
+import SettingsCore
 import ShardCore
 
 /// Converts keys to text for operators, and back. Printable ASCII stays as it is, and other bytes become `\xNN`.
@@ -75,8 +76,8 @@ extension Tables {
     }
 
     func splitAdvice(_ key: Bytes, of table: TableID, flags: [String] = []) -> String {
-        Shell.kvctl(
-            "split", self[table]?.name ?? "", flags: ["--at", cutText(key, of: table)] + flags)
+        let at = FlagValue.words("--at", cutText(key, of: table))
+        return Shell.kvctl("split", self[table]?.name ?? "", flags: at + flags)
     }
 
     /// Returns advice on undoing a merge by splitting again at `key`. It includes the kvctl command unless the key is

@@ -7,6 +7,7 @@ import Glibc
 import KVBase
 import MetadataCore
 import ReplicatedLog
+import TextDecoding
 
 extension ControllerServerSettings {
     /// Returns the etcd settings, or nil if the metadata is not in etcd. Throws if the settings contradict each other.
@@ -133,11 +134,6 @@ extension ControllerServerSettings {
         guard let bytes = try DurableFile.read(path, bytesMax: 4_096) else {
             throw DatabaseError(.invalidRequest, "etcd.password.file: \(path) does not exist")
         }
-        let text = String(decoding: bytes, as: UTF8.self)
-        let password = text.hasSuffix("\n") ? String(text.dropLast()) : text
-        guard !password.isEmpty else {
-            throw DatabaseError(.invalidRequest, "etcd.password.file: \(path) is empty")
-        }
-        return password
+        return try SecretText.line(of: bytes, named: "etcd.password.file: \(path)")
     }
 }

@@ -24,8 +24,8 @@ public struct InstalledHost: Equatable, Sendable {
 
     /// Parses `file`, the settings file of `daemon`, and adds the result to `daemons`. `daemon.name` is taken from the
     /// systemd unit. Throws if the file is invalid, or gives a node another name.
-    public mutating func add(_ daemon: Topology.Daemon, file: Bytes) throws(DeployError) {
-        guard let settings = DaemonSettings(daemon.role, file: file), let name = settings["name"]
+    public mutating func add(_ daemon: Topology.Daemon, file: String) throws(DeployError) {
+        guard let settings = DaemonSettings(daemon.role, text: file), let name = settings["name"]
         else {
             throw DeployError(
                 .refused, host: ssh, "\(daemon.settingsPath) is invalid, or has no name")
@@ -38,7 +38,7 @@ public struct InstalledHost: Equatable, Sendable {
             )
         }
         daemons.append(settings)
-        isManaged = isManaged || file.starts(with: DesiredFile.header.utf8)
+        isManaged = isManaged || file.hasPrefix(DesiredFile.header)
     }
 }
 

@@ -11,11 +11,15 @@ struct ApplyGuards {
     private var topology: Topology { situation.topology }
     private var cluster: ClusterConfiguration { situation.cluster }
 
-    static func refusals(in situation: ApplySituation, _ revision: RevisionGuard) -> [ApplyRemark] {
+    static func refusals(in situation: ApplySituation, _ parts: ClusterParts) -> [ApplyRemark] {
         var guards = ApplyGuards(situation: situation)
         // A mistaken identity or an outdated file would make the other checks report its consequences.
         guards.checkClusterIdentity()
-        if guards.refusals.isEmpty { guards.refusals = revision.refusals }
+        if guards.refusals.isEmpty,
+            let removal = parts.refusal(allowing: situation.options.removable)
+        {
+            guards.refusals = [removal]
+        }
         if guards.refusals.isEmpty { guards.checkHostNames() }
         if guards.refusals.isEmpty { guards.checkDaemonNames() }
         guard guards.refusals.isEmpty else { return guards.refusals }

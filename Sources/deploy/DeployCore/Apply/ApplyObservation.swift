@@ -10,14 +10,8 @@ public struct ApplyOptions: Sendable {
     /// from a removed daemon and will be set aside.
     public var rejoining: [String] = []
     public var allowsDowntime = false
-    /// The digest, location and modification time of the topology file being applied. If nil, the file is assumed to be
-    /// current, and is not recorded in the `FileHistory`.
-    public var file: FileStamp?
-    /// Whether to accept an earlier revision of the topology file that a later one has replaced (`--revert`).
-    public var reverts = false
-    /// The kinds of removal that `--remove` allows. If nil, a removal is allowed only if the topology file derives from
-    /// a revision that had the removed part.
-    public var removable: Set<Removal.Kind>?
+    /// The kinds of removal that `--remove` allows.
+    public var removable: Set<Removal.Kind> = []
 
     public init(admin: String) { self.admin = admin }
 }
@@ -27,9 +21,6 @@ public struct ApplyObservation: Sendable {
     public var hosts: [String: HostFacts] = [:]
     /// Each host's copy of the `Inventory`, the record of what earlier runs of `apply` deployed, by host name.
     public var inventories: [String: Inventory] = [:]
-    /// When release 0.4, which keeps no `FileHistory`, last stored the inventory, in milliseconds since 1970 on the
-    /// operator's clock. Nil if the inventory has a history. Used to detect an outdated topology file.
-    public var lastChange: Int64?
     /// The running cluster's members, settings and users, or nil if no controller is active.
     public var cluster: ClusterConfiguration?
     /// The digests of the secrets that the topology file refers to, by their path on the hosts.

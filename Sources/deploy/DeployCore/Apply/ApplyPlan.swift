@@ -90,7 +90,7 @@ public struct ApplyRemark: Equatable, Sendable {
         case stopped
         case unmanaged, spareInUse, maintenance, dataKept, securityMode
         case noAlerts, secret, packages, backupAccess
-        case superseded, removal, earlierFile, zoneName
+        case removal, zoneName
     }
 
     public var code: Code

@@ -48,19 +48,11 @@ public struct ApplyPlanner {
         recorded = situation.observed.inventories
         latest = situation.inventory
         let parts = ClusterParts(situation)
-        var opening = situation.openingInventory
-        if let file = situation.options.file {
-            var history = opening.history ?? FileHistory()
-            history.begin(file, wanted: parts.wanted, existing: parts.existing)
-            opening.history = history
-        }
-        self.opening = opening
+        opening = situation.openingInventory
         for name in situation.observed.hosts.keys.sorted() {
             hosts[name] = situation.facts(ofOwn: name).map(HostPlanner.init)
         }
-        let revision = RevisionGuard(situation, removals: parts.removals)
-        plan.refusals = ApplyGuards.refusals(in: situation, revision)
-        if plan.refusals.isEmpty { plan.notes = revision.notes }
+        plan.refusals = ApplyGuards.refusals(in: situation, parts)
         plan.removals = parts.removals
         plan.unreachable = situation.unreachable.map(\.name)
         plan.createsCluster = situation.isBootstrap
@@ -433,8 +425,7 @@ public struct ApplyPlanner {
             plan.steps.append(
                 .init(stage: stage, action: .host(name, .setState(Inventory.stateKey, nil))))
         }
-        var closing = situation.closingInventory(after: opening)
-        closing.history?.complete()
+        let closing = situation.closingInventory(after: opening)
         if let destination = closing.backup, destination != latest.backup {
             stage = .cluster
             add(.backUp(to: destination))

@@ -58,11 +58,6 @@ public struct Inventory: Equatable, Codable, Sendable {
     /// The backup destination that `apply` has verified with a first backup. A different one triggers another backup.
     public var backup: String?
     public var restore: SiteRestore?
-    /// The revisions of the topology file that were applied, or nil if none is recorded. Release 0.4 does not know this
-    /// field, and drops it when it changes the inventory, so the history is never left outdated.
-    var history: FileHistory?
-
-    public var hasHistory: Bool { history != nil }
 
     init(name: String) { self.name = name }
 

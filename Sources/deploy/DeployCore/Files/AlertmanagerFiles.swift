@@ -27,7 +27,7 @@ struct AlertmanagerFiles {
         desired.secrets += receivers.credentials.map {
             DesiredSecret(
                 path: HostPaths.credential(Self.storedName($0.name)), source: $0.source,
-                units: [Self.unit], isOneLine: true)
+                units: [Self.unit])
         }
     }
 

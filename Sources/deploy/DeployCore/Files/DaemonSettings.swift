@@ -13,11 +13,9 @@ public struct DaemonSettings: Equatable, Sendable {
     }
 
     /// Parses the text of a settings file. Fails if it has a syntax error.
-    public init?(_ role: DaemonRole, text: String) { self.init(role, file: Bytes(text.utf8)) }
-
-    init?(_ role: DaemonRole, file content: Bytes) {
+    public init?(_ role: DaemonRole, text: String) {
         let declared = SettingsCatalog.settings(of: role)
-        guard let file = try? SettingsFile(content, path: "", settings: declared) else {
+        guard let file = try? SettingsFile(text, path: "", settings: declared) else {
             return nil
         }
         var values: [String: String] = [:]

@@ -1,5 +1,3 @@
-import KVBase
-
 /// The packages, files, units and ports that the topology requires of one host. Join tokens and the CA root secret are
 /// not included, because they depend on the cluster's state.
 public struct DesiredHost: Equatable, Sendable {
@@ -26,16 +24,6 @@ public struct DesiredSecret: Equatable, Sendable {
     public var path: String
     public var source: Topology.SecretSource
     public var units: [String]
-    /// Whether line breaks at the end of the source are dropped. Alertmanager would send them as part of a password.
-    public var isOneLine = false
-
-    /// Returns the bytes to install, given the `original` bytes read from `source`. If `isOneLine` is set, trailing
-    /// line breaks are removed.
-    public func content(from original: Bytes) -> Bytes {
-        var content = original
-        while isOneLine, content.last == 0x0A || content.last == 0x0D { content.removeLast() }
-        return content
-    }
 }
 
 public struct DesiredPort: Equatable, Sendable {

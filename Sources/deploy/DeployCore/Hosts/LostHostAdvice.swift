@@ -21,6 +21,6 @@ public struct LostHostAdvice: Sendable {
         return "if \(host.name) was reinstalled or has lost its disks: "
             + Shell.kvctl("cluster apply", path, flags: ["--rejoin", host.name])
             + "; if it is gone for good, replace it in the file by a host with another name, and run: "
-            + Shell.kvctl("cluster apply", path)
+            + Shell.kvctl("cluster apply", path, flags: ["--remove", "hosts"])
     }
 }

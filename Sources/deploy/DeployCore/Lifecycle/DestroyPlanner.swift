@@ -132,7 +132,8 @@ public struct DestroyPlanner {
 
     /// Returns why the host is still a member of the cluster, under this or another host name, or nil if it is not.
     private func membership(of host: Installation) -> String? {
-        let remedy = "; first remove it from the file, and run \(topology.commands.line("apply"))"
+        let remedy =
+            "; first remove it from the file, and run \(topology.commands.line("apply")) --remove hosts"
         if let member = inventory.hosts.first(where: {
             observed.hosts[$0.name]?.system.instance == host.facts.system.instance
         }) {

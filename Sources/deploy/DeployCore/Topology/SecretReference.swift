@@ -4,6 +4,9 @@ public struct SecretReference: Equatable, Sendable {
     /// The path of the key in the topology file, such as `backup.key`.
     public let key: String
     public let source: Topology.SecretSource
+
+    /// Whether the secret is one line, as all are but the backup's files of keys.
+    public var isPassword: Bool { !key.hasPrefix("backup.") }
 }
 
 extension Topology {

@@ -1,5 +1,6 @@
 import AdminAPI
 import DeployCore
+import TextDecoding
 import TopologyFile
 
 /// Inspects an installed cluster for `kvctl cluster init`. The fleet's hosts are named after their SSH destinations.
@@ -72,7 +73,15 @@ public struct ClusterSurvey {
         for instance in lines[2...] {
             let daemon = Topology.Daemon(
                 role: DaemonRole(rawValue: instance) ?? .node, name: instance)
-            try host.add(daemon, file: session.readFile(daemon.settingsPath) ?? [])
+            let content = try session.readFile(daemon.settingsPath) ?? []
+            let file: String
+            do throws(TextDecodingError) {
+                file = try TextDecoder.text(of: content)
+            } catch {
+                throw DeployError(
+                    .refused, host: session.name, "\(daemon.settingsPath), \(error.message)")
+            }
+            try host.add(daemon, file: file)
         }
         host.socketOverride = try text(RouterSocket.path)
         host.socketDropIns = try session.require(

@@ -3,6 +3,7 @@
 import AdminAPI
 import DeployCore
 import KVBase
+import TextDecoding
 
 struct ApplySurvey {
     /// The topology, with the backup settings that the cluster's version understands.
@@ -32,8 +33,6 @@ struct ApplySurvey {
                 SSHTarget(name: $0.name, destination: $0.ssh)
             })
         try inspectHosts()
-        observed.lastChange = Inventory.lastChange(
-            of: topology.name, among: observed.inventories, fleet)
         calls = ClusterCalls(
             topology, fleet, formerControllers: inventory.controllerAddresses)
         var format = build.formatVersion
@@ -70,7 +69,7 @@ struct ApplySurvey {
     private mutating func compare(_ secrets: OperatorSecrets) throws(DeployError) {
         for host in topology.hosts {
             for secret in topology.desired(host).secrets {
-                let content = secret.content(from: secrets[secret.source])
+                let content = secrets[secret.source]
                 let digest = HostSession.digest(content)
                 observed.secretDigests[secret.path] = digest
                 guard secret.source == topology.backup?.key,
@@ -86,7 +85,7 @@ struct ApplySurvey {
     }
 
     private static func keys(in file: Bytes) -> Set<String> {
-        let lines = String(decoding: file, as: UTF8.self).split(whereSeparator: \.isNewline)
+        let lines = (try? SecretText.lines(of: file)) ?? []
         return Set(
             lines.map { $0.filter { !$0.isWhitespace } }.filter { !$0.isEmpty && $0.first != "#" })
     }

@@ -24,8 +24,7 @@ struct HostActions: Sendable {
         case .setState(let key, let value): try session.setState(key, value)
         case .write(let file, _): try session.writeFile(file.path, Bytes(file.content.utf8))
         case .writeSecret(let secret):
-            try session.writeSecret(
-                secret.path, secret.content(from: request.secrets[secret.source]))
+            try session.writeSecret(secret.path, request.secrets[secret.source])
         case .removeFile(let path): try session.removeFile(path)
         case .reloadSystemd: try session.reloadSystemd()
         case .enable(let service): try session.systemctl(.enable, service.units)
@@ -48,6 +47,10 @@ struct HostActions: Sendable {
         for secret in secrets where secret.units.contains(daemon.unit) {
             credentials[String(secret.path.dropFirst(prefix.count))] =
                 request.secrets[secret.source]
+        }
+        // The check needs a root secret for a new controller, which gets the real one, or a join token, only later.
+        if daemon.role == .controller {
+            credentials["security.seal"] = Bytes(String(repeating: "1", count: 64).utf8)
         }
         try session.checkSettings(settings, credentials: credentials, of: daemon)
     }

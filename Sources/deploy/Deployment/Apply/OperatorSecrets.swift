@@ -3,6 +3,7 @@
 import DeployCore
 import Glibc
 import KVBase
+import TextDecoding
 
 struct OperatorSecrets: Sendable {
     static let credentialsKey = "backup.credentials"
@@ -16,7 +17,10 @@ struct OperatorSecrets: Sendable {
         for source in topology.hosts.flatMap({ topology.desired($0).secrets }).map(\.source)
         where self[source].isEmpty {
             let keys = references.filter { $0.source == source }.map(\.key)
-            secrets.append((source, try Self.read(source, key: keys.joined(separator: ", "))))
+            let content = try Self.read(source, key: keys.joined(separator: ", "))
+            let isPassword = references.contains { $0.source == source && $0.isPassword }
+            secrets.append(
+                (source, isPassword ? try Self.password(in: content, key: keys[0]) : content))
         }
     }
 
@@ -36,7 +40,8 @@ struct OperatorSecrets: Sendable {
         for reference in topology.secretReferences
         where reference.key != credentialsKey && !isStream(reference.source) {
             do throws(DeployError) {
-                _ = try read(reference.source, key: reference.key)
+                let content = try read(reference.source, key: reference.key)
+                if reference.isPassword { _ = try password(in: content, key: reference.key) }
             } catch {
                 problems[reference.key] = error.message
             }
@@ -50,6 +55,15 @@ struct OperatorSecrets: Sendable {
             return try load(source)
         } catch {
             throw DeployError(error.kind, "\(key): \(error.message)")
+        }
+    }
+
+    /// Returns the bare password or token, because Prometheus and Alertmanager send whatever their files contain.
+    private static func password(in content: Bytes, key: String) throws(DeployError) -> Bytes {
+        do throws(SecretText.Problem) {
+            return Bytes(try SecretText.line(of: content).utf8)
+        } catch {
+            throw DeployError(.refused, "\(key): the file or variable \(error.message)")
         }
     }
 

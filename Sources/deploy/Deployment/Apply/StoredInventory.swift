@@ -2,7 +2,6 @@
 
 import AdminAPI
 import DeployCore
-import Glibc
 import KVBase
 import OperatorClient
 
@@ -24,28 +23,6 @@ extension Inventory {
             copies[name] = copy
         }
         return copies
-    }
-
-    /// Returns when the current inventory was stored, in milliseconds since 1970, if release 0.4 stored it. Returns nil
-    /// for later inventories, which have a `history`, or if no host can tell. The hosts report the file's age, so their
-    /// clocks need not agree with the operator's. The result errs on the early side.
-    static func lastChange(of name: String, among copies: [String: Inventory], _ fleet: Fleet)
-        -> Int64?
-    {
-        let current = Inventory(of: name, among: copies)
-        guard !current.hasHistory else { return nil }
-        let now = Int64(time(nil))
-        let ages = fleet.map(copies.filter { $0.value == current }.keys.sorted()) {
-            (session) throws(DeployError) in
-            try session.require(
-                "read the age of the inventory",
-                """
-                stored=$(stat -c %Y "$RK_STATE"/state/\(stateKey))
-                echo $(($(date +%s) - stored))
-                """)
-        }
-        return ages.values.compactMap { try? UInt32($0.get()) }.max()
-            .map { (now - Int64($0) - 1) * 1_000 }
     }
 
     /// Returns a warning if the cluster has hosts that the topology lacks, as an outdated file does.

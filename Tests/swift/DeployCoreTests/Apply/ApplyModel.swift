@@ -34,7 +34,10 @@ struct ApplyModel {
     private var rootSecrets = 0
     private var lastNodeID = 0
 
-    init() { for number in 1...7 { wipe("db\(number)") } }
+    init() {
+        options.removable = Set(Removal.Kind.allCases)
+        for number in 1...7 { wipe("db\(number)") }
+    }
 
     init(_ topology: Topology) {
         self.init()

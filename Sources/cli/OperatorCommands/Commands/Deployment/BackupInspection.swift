@@ -52,7 +52,7 @@ struct BackupInspection: BackupReader {
         }
         var lost = LostCluster(id: cluster, location: location, sample: sample.name)
         let keys = try inputs.key.map { (key) throws(DatabaseError) in
-            try ArchiveKeys(text: String(decoding: key, as: UTF8.self))
+            try ArchiveKeys(content: key)
         }
         let archive = BackupArchive(
             try stores.open(location.appending("metadata")), keys: keys ?? .none)

@@ -16,17 +16,16 @@ enum ClusterApplyCommand {
             gets mTLS and an admin user, and you are logged in. Added hosts join, removed hosts are
             decommissioned, and changed settings cause a reload or a rolling restart. Data directories
             are never deleted. If it is interrupted, run it again. FILE defaults to cluster.yaml.
-            A file that a later one has superseded is refused, and so is the removal of hosts, roles,
-            the backup or monitoring by a file that may be outdated.
+            A file that removes hosts, roles, the backup or monitoring is refused without --remove.
             """,
         positionals: [DeploymentFlags.file],
         flags: [
             DeploymentFlags.dryRun, .yes, PasswordInput.flag,
             .toggle("overwrite", "replace files that were edited on the hosts"),
-            .toggle("revert", "apply the file although a later one has superseded it"),
+            .toggle("revert", "has no effect: an earlier file is applied like any other"),
             .option(
                 "remove", "WHAT,...",
-                "allow exactly these removals: hosts, backup, monitoring, or none"),
+                "allow these removals: hosts, backup, monitoring; default: none"),
             .option(
                 "rejoin", "HOST",
                 "rebuild a host that has lost its data or was removed; may be repeated"),
@@ -52,14 +51,12 @@ private final class ApplyCommand {
     private var isRestoreComplete = true
 
     init(_ invocation: Invocation) throws(Failure) {
-        let (topology, stamp) = try Topology.stamped(invocation)
+        let topology = try Topology(invocation)
         let login = getpwuid(getuid()).map { String(cString: $0.pointee.pw_name) } ?? ""
         var options = ApplyOptions(
             admin: topology.admin ?? (Identity.isValidName(login) ? login : "admin"))
         options.overwritesEdits = invocation.has("overwrite")
         options.allowsDowntime = invocation.has("allow-downtime")
-        options.file = stamp
-        options.reverts = invocation.has("revert")
         options.removable = try invocation.removable()
         options.rejoining = invocation.strings("rejoin")
         if let unknown = options.rejoining.first(where: { topology.host(named: $0) == nil }) {
@@ -114,7 +111,8 @@ private final class ApplyCommand {
             throw Failure(
                 .unreachable,
                 "skipped \(apply.plan.unreachable.joined(separator: ", ")); run the command again when "
-                    + "all hosts are reachable, or remove lost hosts from the file")
+                    + "all hosts are reachable, or remove lost hosts from the file and pass --remove hosts"
+            )
         }
         return code
     }
@@ -216,10 +214,9 @@ private final class ApplyCommand {
 }
 
 extension Invocation {
-    /// Returns the kinds of removal that `--remove` allows: an empty set for `none`, or nil if the flag was not given.
-    /// An empty value is an error, so that an unset shell variable is noticed.
-    fileprivate func removable() throws(Failure) -> Set<Removal.Kind>? {
-        guard has("remove") else { return nil }
+    /// Returns the kinds of removal that `--remove` allows. An empty value is an error, so that an unset shell
+    /// variable is noticed.
+    fileprivate func removable() throws(Failure) -> Set<Removal.Kind> {
         let words = strings("remove").flatMap {
             $0.split(separator: ",", omittingEmptySubsequences: false)
         }

@@ -29,17 +29,12 @@ extension Invocation {
 }
 
 extension Topology {
-    init(_ invocation: Invocation) throws(Failure) { self = try Self.stamped(invocation).topology }
-
-    static func stamped(_ invocation: Invocation) throws(Failure) -> (
-        topology: Topology, stamp: FileStamp
-    ) {
+    init(_ invocation: Invocation) throws(Failure) {
         // Ignoring these would act on another cluster than the operator has in mind.
         try invocation.reject(["dir", "controllers"], DeploymentFlags.fileSelectsCluster)
         do {
-            var file = try TopologyFile.load(invocation.topologyPath, warn: invocation.warn)
-            file.topology.commands = invocation.clusterCommands
-            return file
+            self = try TopologyFile.load(invocation.topologyPath, warn: invocation.warn)
+            commands = invocation.clusterCommands
         } catch {
             throw Failure(.usage, error.description)
         }

@@ -214,7 +214,7 @@ enum WhatIfCommand {
         _ file: String, _ invocation: Invocation
     ) throws(Failure) -> ExitCode {
         let name = file == "-" ? "standard input" : file
-        let bytes = try Terminal.read(
+        let bytes = try Terminal.readText(
             file, bytesMax: Limits.frameBytesMax,
             tooLong: Failure(.usage, "\(name) is too large for a forecast"))
         guard let forecast = try? JSONDecoder().decode(Forecast.self, from: Data(bytes)) else {

@@ -1,7 +1,6 @@
 // The flags that select etcd as the metadata backend.
 
 import EtcdMetadata
-import FoundationEssentials
 
 enum EtcdFlags {
     static let all: [Flag] = [
@@ -29,10 +28,7 @@ enum EtcdFlags {
         settings.attemptTimeout = .seconds(10)
         settings.totalTimeout = .seconds(30)
         if let file = invocation.string("etcd-password-file") {
-            guard let text = try? String(contentsOfFile: file, encoding: .utf8) else {
-                throw Failure(.refused, "--etcd-password-file: \(file) cannot be read")
-            }
-            settings.password = text.hasSuffix("\n") ? String(text.dropLast()) : text
+            settings.password = String(decoding: try PasswordInput.read(file: file), as: UTF8.self)
         }
         return settings
     }

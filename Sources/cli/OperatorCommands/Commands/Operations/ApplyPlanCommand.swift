@@ -42,7 +42,7 @@ private enum PlanFile {
     /// Reads the plan in the file `path`, or from standard input for `-`.
     static func read(_ path: String) throws(Failure) -> JSONValue {
         let name = path == "-" ? "standard input" : path
-        let bytes = try Terminal.read(
+        let bytes = try Terminal.readText(
             path, bytesMax: bytesMax,
             tooLong: Failure(.usage, "\(name) is over \(bytesMax >> 20) MiB: too large for a plan"))
         guard let plan = JSONValue(parsing: bytes), case .object = plan,

@@ -12,11 +12,6 @@ public struct Removal: Equatable, Sendable {
     public let host: String?
     /// What is removed, as a noun phrase.
     public let text: String
-    /// The key of what is removed in `FileHistory.parts`.
-    let part: String
-    /// Whether `RevisionGuard` must check that the removal is intended. False for daemons that never joined, or whose
-    /// removal an earlier run began.
-    var needsConsent = true
 }
 
 /// Compares the parts that a cluster has (hosts, daemons, backup, monitoring and HAProxy) with the parts in the
@@ -24,56 +19,34 @@ public struct Removal: Equatable, Sendable {
 struct ClusterParts {
     private static let (backup, alerting) = ("backup", "alerting")
 
-    let wanted: Set<String>
-    let existing: Set<String>
     let removals: [Removal]
 
     init(_ situation: ApplySituation) {
-        let (topology, inventory) = (situation.topology, situation.inventory)
-        let services = (wanted: Self.wantedServices(situation), found: Self.services(situation))
-        wanted = services.wanted.union(
-            topology.hosts.flatMap { [Self.part(host: $0.name)] + $0.daemons.map(Self.part) })
-        // Without an inventory, nothing shows which parts are new.
-        existing =
-            inventory.hosts.isEmpty
-            ? wanted
-            : services.found.union(
-                inventory.hosts.map { Self.part(host: $0.name) }
-                    + inventory.members.map { Self.part($0.daemon) })
-        removals =
-            Self.hostRemovals(situation)
-            + services.found.subtracting(services.wanted).sorted().map(Self.removal)
+        let services = Self.services(situation).subtracting(Self.wantedServices(situation))
+        removals = Self.hostRemovals(situation) + services.sorted().map(Self.removal)
     }
 
-    private static func part(host: String) -> String { "host \(host)" }
-    private static func part(_ daemon: Topology.Daemon) -> String {
-        "\(daemon.role.rawValue) \(daemon.name)"
+    /// Refuses the removals unless `allowed` covers them all. Neither the content of a file nor its age tells whether
+    /// someone deleted a part on purpose, or the file is older than that part.
+    func refusal(allowing allowed: Set<Removal.Kind>) -> ApplyRemark? {
+        let refused = removals.filter { !allowed.contains($0.kind) }
+        guard !refused.isEmpty else { return nil }
+        let kinds = Removal.Kind.allCases.filter { kind in removals.contains { $0.kind == kind } }
+        return ApplyRemark(
+            .removal,
+            "the file removes \(refused.map(\.text).joined(separator: ", ")); if it is up to date and "
+                + "that is intended, pass --remove \(kinds.map(\.rawValue).joined(separator: ","))")
     }
 
     private static func hostRemovals(_ situation: ApplySituation) -> [Removal] {
-        func isMember(_ member: Inventory.Member) -> Bool {
-            switch member.phase {
-            case .joining: situation.cluster.contains(member.daemon)
-            case .joined: true
-            // A later file may have put it back.
-            case .leaving: situation.inventory.history?.parts[part(member.daemon)] != nil
-            }
-        }
         let leaving = Dictionary(grouping: situation.leaving, by: \.host)
         return situation.inventory.hosts.map(\.name).sorted().flatMap { host -> [Removal] in
-            let members = leaving[host] ?? []
-            guard situation.topology.host(named: host) == nil else {
-                return members.map {
-                    Removal(
-                        kind: .hosts, host: host, text: "the \($0.role.rawValue) \($0.name)",
-                        part: part($0.daemon), needsConsent: isMember($0))
-                }
+            guard situation.topology.host(named: host) != nil else {
+                return [Removal(kind: .hosts, host: host, text: "the host \(host)")]
             }
-            return [
-                Removal(
-                    kind: .hosts, host: host, text: "the host \(host)", part: part(host: host),
-                    needsConsent: members.isEmpty || members.contains(where: isMember))
-            ]
+            return (leaving[host] ?? []).map {
+                Removal(kind: .hosts, host: host, text: "the \($0.role.rawValue) \($0.name)")
+            }
         }
     }
 
@@ -85,7 +58,7 @@ struct ClusterParts {
             case Topology.HAProxy.unit: (.hosts, part)
             default: (.monitoring, part)
             }
-        return Removal(kind: kind, host: nil, text: text, part: part)
+        return Removal(kind: kind, host: nil, text: text)
     }
 
     private static func wantedServices(_ situation: ApplySituation) -> Set<String> {
@@ -99,12 +72,11 @@ struct ClusterParts {
         return parts
     }
 
-    /// Returns the optional services that the cluster has now, such as backup, alerting or Prometheus. It includes the
-    /// services in the `FileHistory`, which may run on unreachable hosts.
+    /// Returns the optional services that the cluster has now, such as backup, alerting or Prometheus. One on an
+    /// unreachable host is found, and can be removed, only once that host is back.
     private static func services(_ situation: ApplySituation) -> Set<String> {
         let units = ServiceRole.all.map(\.unit)
-        var parts = Set(
-            (units + [backup, alerting]).filter { situation.inventory.history?.parts[$0] != nil })
+        var parts: Set<String> = []
         if situation.inventory.backup != nil { parts.insert(backup) }
         for name in situation.observed.hosts.keys {
             guard let facts = situation.facts(ofOwn: name) else { continue }

@@ -1,11 +1,11 @@
-// What `apply` does with outdated files, removals, and hosts that return after one.
+// What `apply` does with removals, and with hosts that return after one.
 
 import KVBase
 import Testing
 
 @testable import DeployCore
 
-struct OutdatedFileTests {
+struct RemovalTests {
     private static let three = ApplyModel.topology()
     private static let four = ApplyModel.topology(hosts: [1, 2, 3, 4])
     private static let full = {
@@ -19,11 +19,6 @@ struct OutdatedFileTests {
 
     private var model = ApplyModel()
 
-    /// Chooses the copy of the file that the next runs use.
-    private mutating func use(_ name: String, at place: String = "anna", _ time: Int64) {
-        model.options.file = FileStamp(entries: [name], place: place, modified: time)
-    }
-
     private func refusals(_ topology: Topology) -> [ApplyRemark.Code] {
         let plan = model.plan(topology)
         #expect(plan.refusals.isEmpty || plan.steps.isEmpty)
@@ -33,57 +28,47 @@ struct OutdatedFileTests {
     private func removals(_ change: (inout Topology) -> Void) -> [String] {
         var topology = Self.full
         change(&topology)
-        return model.plan(topology).removals.map { "\($0.kind): \($0.part)" }
+        return model.plan(topology).removals.map { "\($0.kind): \($0.text)" }
     }
 
     init() {
-        use("three", 10)
+        model.options.removable = []
         model.apply(Self.three)
-        use("full", 20)
         model.apply(Self.full)
     }
 
-    @Test(arguments: [true, false]) mutating func eachRemovalIsMarked(hasHistory: Bool) {
-        if !hasHistory { for host in Self.full.hosts { model[host.name].inventory?.history = nil } }
+    @Test func eachRemovalIsMarked() {
         #expect(removals { _ in } == [])
-        #expect(removals { $0.hosts.removeLast() } == ["hosts: host db4"])
-        #expect(removals { $0.hosts[3].daemons.removeLast() } == ["hosts: router router-db4"])
+        #expect(removals { $0.hosts.removeLast() } == ["hosts: the host db4"])
+        #expect(removals { $0.hosts[3].daemons.removeLast() } == ["hosts: the router router-db4"])
         #expect(removals { $0.haproxy = nil } == ["hosts: \(Topology.HAProxy.unit)"])
-        #expect(removals { $0.backup = nil } == ["backup: backup"])
-        #expect(removals { $0.prometheus?.alertmanagers = [] } == ["monitoring: alerting"])
+        #expect(removals { $0.backup = nil } == ["backup: the backup"])
+        #expect(
+            removals { $0.prometheus?.alertmanagers = [] } == ["monitoring: the delivery of alerts"]
+        )
         #expect(
             removals { $0.prometheus = nil } == [
-                "monitoring: alerting", "monitoring: \(Topology.Prometheus.unit)",
+                "monitoring: the delivery of alerts", "monitoring: \(Topology.Prometheus.unit)",
             ])
         #expect(removals { $0.prometheus?.host = "db3" } == [])
         #expect(removals { $0.backup?.destination = "/mnt/other" } == [])
     }
 
-    @Test mutating func aSupersededFileNeedsEveryFlag() {
-        use("three", at: "old", 10)
-        #expect(refusals(Self.three) == [.superseded, .removal])
-        model.options.reverts = true
+    @Test(arguments: Removal.Kind.allCases)
+    mutating func everyKindNeedsItsFlag(omitted: Removal.Kind) {
         #expect(refusals(Self.three) == [.removal])
-        model.options.removable = [.hosts, .backup]
+        model.options.removable = Set(Removal.Kind.allCases).subtracting([omitted])
         #expect(refusals(Self.three) == [.removal])
-        model.options.removable = Set(Removal.Kind.allCases)
-        #expect(model.apply(Self.three).notes.map(\.code).contains(.earlierFile))
+        model.options.removable.insert(omitted)
+        model.apply(Self.three)
         #expect(model.defects(Self.three) == [])
-        #expect(model.plan(Self.three).removals == [])
-    }
-
-    @Test mutating func theCurrentFileRemovesUnlessTheFlagForbidsIt() {
-        use("three", 30)
-        #expect(refusals(Self.three) == [])
         model.options.removable = []
-        #expect(refusals(Self.three) == [.removal])
+        #expect(refusals(Self.three) == [])
     }
 
-    @Test mutating func anInterruptedRunContinuesWithoutItsFlags() throws {
-        use("three", at: "old", 10)
-        (model.options.reverts, model.options.removable) = (true, Set(Removal.Kind.allCases))
+    @Test mutating func anInterruptedRunContinuesWithTheSameFlags() throws {
+        model.options.removable = Set(Removal.Kind.allCases)
         let steps = model.plan(Self.three).steps
-        (model.options.reverts, model.options.removable) = (false, nil)
         try #require(!steps.isEmpty)
         for step in steps {
             model.run(step)
@@ -91,30 +76,23 @@ struct OutdatedFileTests {
         }
     }
 
-    @Test mutating func hostsThatAreBehindOrUnreachableHideNothing() {
+    @Test mutating func aServiceOnAnUnreachableHostIsNotRemovedUnasked() {
         var next = Self.full
-        next.clusterSettings = ["repair": "propose"]
-        use("next", 30)
-        model.down = ["db1"]
-        model.apply(next)
-        model.down = ["db2"]
-        use("full", at: "old", 20)
-        #expect(refusals(Self.full) == [.superseded])
-        use("edited", at: "old", 25)
         next.prometheus = nil
+        model.down = ["db2"]
+        model.apply(next)
+        model.down = []
+        #expect(model["db2"].facts.units[Topology.Prometheus.unit]?.isEnabled == true)
         #expect(refusals(next) == [.removal])
     }
 
-    @Test mutating func aHostThatNeverJoinedNeedsNoConsent() {
+    @Test mutating func aHostNeedsTheFlagFromItsFirstStepOn() {
         var five = Self.full
         five.hosts = ApplyModel.topology(hosts: [1, 2, 3, 4, 5]).hosts
-        use("five", at: "bob", 30)
-        let steps = model.plan(five).steps
-        model.run(steps[0])
-        use("full", 20)
-        #expect(refusals(Self.full) == [])
-        for step in steps.dropFirst().dropLast() { model.run(step) }
-        #expect(refusals(Self.full) == [.removal])
+        for step in model.plan(five).steps {
+            model.run(step)
+            #expect(refusals(Self.full) == [.removal], "after \(step)")
+        }
     }
 
     @Test mutating func aRemovedHostRejoinsDespiteInterruptions() throws {
