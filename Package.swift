@@ -223,7 +223,7 @@ package.targets += [
         "redis/LeaderCommands",
         [
             "KVBase", "SecurityCore", "ShardCore", "ValueCore", "CollectionCore", "RESP",
-            "RedisCommands",
+            "RedisCommands", "PubSubCore",
         ]),
     part("redis/LuaScripts", ["KVBase", "RESP", "CLua"]),
     core("redis/PubSubCore", ["KVBase", "SecurityCore"]),

@@ -263,7 +263,7 @@ def test_scan_cursors_point_only_at_readable_names(start):
         client = router.redis(username=user, password="x", decode_responses=True)
         cursor, found = client.scan(0, count=1)
         while cursor:
-            assert cursor >= 1 << 52, "valid at every router"
+            assert cursor >= 10**13, "valid at every router"
             assert everybody.scan(cursor, count=1)[1][0] in expected
             cursor, page = client.scan(cursor, count=1)
             found += page

@@ -40,7 +40,7 @@ STORED_MAX, SENT_MAX, RECEIVED_MAX = 16 << 20, 128 << 20, 512 << 20
 #: Replies that a router keeps for a client that is still sending (docs/reference/limits.md).
 UNREAD_MAX = 128 << 20
 #: Cursors below it are known to one router only.
-COMMON_CURSORS = 1 << 52
+COMMON_CURSORS = 10**13
 LEASE_SECONDS = 0.25
 #: Of a command line, in bytes.
 ARGUMENT_MAX = 100_000

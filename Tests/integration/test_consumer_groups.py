@@ -11,6 +11,8 @@ from test_redis_import import load, redis_server
 KEYS, GROUPS, CONSUMERS = ["{s}1", "{s}2"], ["g", "group"], ["a", "ab", "b" * 150]
 #: Fields that depend on the clock, or on how Redis stores a stream. Redis 7.0 only estimates the lag.
 VARYING = (b"idle", b"seen-time", b"lag", b"radix-tree-keys", b"radix-tree-nodes")
+#: The times that Redis 7.2 has added. They are -1 for a consumer that was never active.
+ACTIVITY = (b"inactive", b"active-time")
 ODD_WORDS = ["$", ">", "-", "+", "(1", "x", "-1", "0", "COUNT", "FORCE", "IDLE", "STREAMS", "NOACK", "18446744073709551615"]
 
 
@@ -42,10 +44,54 @@ def converse(port, commands):
         return [read_reply(stream) for _ in commands]
 
 
+def parse_id(text):
+    return [int(part) for part in text.split(b"-")]
+
+
+def bridge_to_7_2(reference, words):
+    """Before a read or claim that will succeed, makes the changes in Redis 7.0 that the command itself makes in 7.2."""
+    if words[0] != "XREADGROUP":
+        reference.xgroup_createconsumer(*words[1:4])
+        return
+    streams = words[words.index("STREAMS", 4) + 1:]
+    for key, start in zip(streams[:len(streams) // 2], streams[len(streams) // 2:], strict=True):
+        reference.xgroup_createconsumer(key, *words[2:4])
+        [last] = [group["last-delivered-id"] for group in reference.xinfo_groups(key) if group["name"] == words[2].encode()]
+        if start != ">" or not reference.xrange(key, b"(" + last, count=1):
+            continue
+        # The count of read entries is derived anew if the group has missed a trimmed or deleted one.
+        stream = reference.xinfo_stream(key)
+        if parse_id(last) < parse_id(stream["first-entry"][0]) or parse_id(last) <= parse_id(stream["max-deleted-entry-id"]):
+            reference.execute_command("XGROUP", "SETID", key, words[2], last, "ENTRIESREAD", -1)
+
+
+def converse_with_7_0(port, commands, found):
+    """The replies of Redis 7.0, bridged to those of 7.2. `found` tells which commands succeed, and is compared later."""
+    reference, replies = redis.Redis("127.0.0.1", port, db=1), []
+    with socket.create_connection(("127.0.0.1", port), timeout=60) as connection, connection.makefile("rb") as stream:
+        for words, ours in zip(commands, found, strict=True):
+            if words[0] in ("XREADGROUP", "XCLAIM", "XAUTOCLAIM") and ours[:1] != b"-":
+                bridge_to_7_2(reference, words)
+            connection.sendall((" ".join(words) + "\r\n").encode())
+            reply = read_reply(stream)
+            if reply[:21] == b"-ERR Unbalanced XREAD":
+                reply = reply.replace(b"XREAD", b"'xreadgroup'").replace(b"'$'", b"'>'")
+            replies.append(reply)
+    return replies
+
+
+def without_activity(reply):
+    if not isinstance(reply, list):
+        return reply
+    return [without_activity(part) for before, part in zip([None, *reply], reply, strict=False)
+            if part not in ACTIVITY and before not in ACTIVITY]
+
+
 def without_times(reply):
     if not isinstance(reply, list):
         return reply
-    parts = [b"?" if before in VARYING else without_times(part) for before, part in zip([None, *reply], reply, strict=False)]
+    parts = [b"?" if before in VARYING or before in ACTIVITY and part != b":-1" else without_times(part)
+             for before, part in zip([None, *reply], reply, strict=False)]
     # A pending entry is an ID, perhaps a consumer, a time and a count.
     if parts[0] == b"*" and len(parts) in (4, 5) and all(isinstance(part, bytes) and part[:1] == b":" for part in parts[-2:]):
         parts[-2] = b"?"
@@ -100,12 +146,9 @@ def draw_commands(generator, count):
 
 def check_lags(groups, entries):
     """Compares a reply to XINFO GROUPS with the entries of its stream."""
-    def parse(text):
-        return [int(part) for part in text.split(b"-")]
-
     for group in groups[1:]:
         fields = dict(zip(group[1::2], group[2::2], strict=True))
-        assert fields[b"lag"] == b":%d" % sum(parse(entry[1]) > parse(fields[b"last-delivered-id"]) for entry in entries[1:])
+        assert fields[b"lag"] == b":%d" % sum(parse_id(entry[1]) > parse_id(fields[b"last-delivered-id"]) for entry in entries[1:])
 
 
 @pytest.mark.parametrize("seed,protocol", [(1, 2), (2, 3)])
@@ -115,7 +158,12 @@ def test_random_commands_get_the_replies_of_redis(cluster, port, seed, protocol)
                 if words[0] not in ("XCLAIM", "XAUTOCLAIM") or not words[4].isdigit() or not 0 < int(words[4]) < 10**7]
     setup = [["HELLO", str(protocol)], ["SELECT", "1"], ["DEL", *KEYS]]
     router = cluster.redis().connection_pool.connection_kwargs["port"]
-    expected, found = (converse(one, setup + commands)[len(setup):] for one in (port, router))
+    found = converse(router, setup + commands)
+    if redis.Redis("127.0.0.1", port).info()["redis_version"].startswith("7.0."):
+        expected, found = converse_with_7_0(port, setup + commands, found), without_activity(found)
+    else:
+        expected = converse(port, setup + commands)
+    expected, found = expected[len(setup):], found[len(setup):]
     for number, words in enumerate(commands):
         assert without_times(found[number]) == without_times(expected[number]), (number, " ".join(words))
         if words[:2] == ["XINFO", "GROUPS"] and isinstance(found[number], list):

@@ -240,7 +240,7 @@ lmpop -4 0 0 0|lmove 5 1 2 1|rpoplpush 3 1 2 1|blpop -3 1 -2 1|brpop -3 1 -2 1|b
 brpoplpush 4 1 2 1|sadd -3 1 1 1|srem -3 1 1 1|scard 2 1 1 1|sismember 3 1 1 1|smismember -3 1 1 1|smembers 2 1 1 1
 smove 4 1 2 1|spop -2 1 1 1|srandmember -2 1 1 1|sscan -3 1 1 1|sintercard -3 0 0 0|sunion -2 1 -1 1|sinter -2 1 -1 1
 sdiff -2 1 -1 1|sunionstore -3 1 -1 1|sinterstore -3 1 -1 1|sdiffstore -3 1 -1 1|zadd -4 1 1 1|zincrby 4 1 1 1|zrem -3 1 1 1
-zcard 2 1 1 1|zscore 3 1 1 1|zmscore -3 1 1 1|zrank 3 1 1 1|zrevrank 3 1 1 1|zrandmember -2 1 1 1|zscan -3 1 1 1
+zcard 2 1 1 1|zscore 3 1 1 1|zmscore -3 1 1 1|zrank -3 1 1 1|zrevrank -3 1 1 1|zrandmember -2 1 1 1|zscan -3 1 1 1
 zrange -4 1 1 1|zrangestore -5 1 2 1|zrevrange -4 1 1 1|zrangebyscore -4 1 1 1|zrevrangebyscore -4 1 1 1|zrangebylex -4 1 1 1
 zrevrangebylex -4 1 1 1|zcount 4 1 1 1|zlexcount 4 1 1 1|zintercard -3 0 0 0|zunion -3 0 0 0|zinter -3 0 0 0|zdiff -3 0 0 0
 zunionstore -4 1 1 1|zinterstore -4 1 1 1|zdiffstore -4 1 1 1|zpopmin -2 1 1 1|zpopmax -2 1 1 1|zmpop -4 0 0 0

@@ -3,15 +3,19 @@ import KVBase
 /// One consumer group of a stream: its consumers and pending entries. Changes take effect when the stream is saved.
 /// Each lookup, count and change costs a few B+ tree descents, however many entries are pending.
 public struct ConsumerGroup {
+    /// The milliseconds by which a consumer's seen time may lag, so that polling does not rewrite the stream each time.
+    private static let seenTimeResolution: UInt64 = 1_000
+
     public let name: ByteSlice
     public private(set) var progress: GroupProgress
     private let tree: CountedTree
     private let keys: GroupKeys
+    private let formatVersion: FormatVersion
 
-    init(name: ByteSlice, progress: GroupProgress, in tree: CountedTree) {
+    init(name: ByteSlice, progress: GroupProgress, in record: CollectionRecord) {
         self.name = name
         self.progress = progress
-        self.tree = tree
+        (tree, formatVersion) = (record.secondary, record.store.formatVersion)
         keys = GroupKeys(name)
     }
 
@@ -35,23 +39,37 @@ public struct ConsumerGroup {
 
     /// Returns the consumers in the order of their names.
     public func consumers() throws(DatabaseError) -> Elements<StreamConsumer> {
-        Elements(tree.entries(try positions(from: .consumers, to: .pending))) {
-            (entry) throws(DatabaseError) in
-            guard case .consumer(let consumer) = try GroupRecord(entry).content else {
-                throw Self.misplaced
-            }
-            return consumer
-        }
+        Elements(tree.entries(try positions(from: .consumers, to: .pending)), Self.decodeConsumer)
+    }
+
+    public func consumer(_ name: ByteSlice) throws(DatabaseError) -> StreamConsumer? {
+        let cursor = try tree.seek(keys.consumer(name))
+        return cursor.isMatch ? try Self.decodeConsumer(cursor.entry()) : nil
     }
 
     public func hasConsumer(_ name: ByteSlice) throws(DatabaseError) -> Bool {
         try tree.seek(keys.consumer(name)).isMatch
     }
 
-    /// Sets a consumer's seen time, and creates the consumer if it is missing.
-    public func touch(consumer name: ByteSlice, at time: Timestamp) throws(DatabaseError) {
-        try CollectionLimits.check(groupName: name.count)
-        try tree.put(ByteSlice(ordered: time.milliseconds), at: keys.consumer(name))
+    /// Adds or replaces a consumer.
+    public func set(_ consumer: StreamConsumer) throws(DatabaseError) {
+        try CollectionLimits.check(groupName: consumer.name.count)
+        try tree.put(consumer.stored(at: formatVersion), at: keys.consumer(consumer.name))
+    }
+
+    /// Records that an entry has become pending for a consumer, and creates the consumer if it is missing.
+    public func recordActivity(of name: ByteSlice, at time: Timestamp) throws(DatabaseError) {
+        try set(StreamConsumer(name: name, seenTime: time, activeTime: time))
+    }
+
+    /// Records that a consumer has tried to read or claim entries, and creates the consumer if it is missing. Writes
+    /// nothing within `seenTimeResolution` of the recorded time.
+    public func recordAttempt(of name: ByteSlice, at time: Timestamp) throws(DatabaseError) {
+        let known = try consumer(name)
+        if let known, time.milliseconds < known.seenTime.milliseconds + Self.seenTimeResolution {
+            return
+        }
+        try set(StreamConsumer(name: name, seenTime: time, activeTime: known?.activeTime))
     }
 
     /// Removes a consumer with its pending entries. Returns the number of pending entries removed; 0 if there is no
@@ -111,7 +129,7 @@ public struct ConsumerGroup {
     /// Adds or replaces a pending entry, and creates its consumer if that is missing.
     public func restore(_ entry: PendingEntry) throws(DatabaseError) {
         if try !hasConsumer(entry.consumer) {
-            try touch(consumer: entry.consumer, at: entry.deliveryTime)
+            try recordActivity(of: entry.consumer, at: entry.deliveryTime)
         }
         try setPending(entry)
     }
@@ -131,6 +149,13 @@ public struct ConsumerGroup {
 
     private static let misplaced = DatabaseError.corruptCollection(
         "the entries of a consumer group disagree")
+
+    private static func decodeConsumer(_ entry: CountedTree.Entry) throws(DatabaseError)
+        -> StreamConsumer
+    {
+        guard case .consumer(let consumer) = try GroupRecord(entry).content else { throw misplaced }
+        return consumer
+    }
 
     private static func decodePending(_ entry: CountedTree.Entry) throws(DatabaseError)
         -> PendingEntry

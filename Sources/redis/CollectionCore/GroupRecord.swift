@@ -2,12 +2,12 @@
 //
 //     key                                              value
 //     0 | group                                        last delivered ID 16 | entries read 8, or -1
-//     1 | length 2 | group | 0 | consumer              seen time 8
+//     1 | length 2 | group | 0 | consumer              seen time 8 | active time 8, or -1
 //     1 | length 2 | group | 1 | ID 16                 delivery time 8 | delivery count 8 | consumer
 //     1 | length 2 | group | 2 | length 2 | consumer | ID 16
 //
 // The last kind indexes the pending entries by consumer. The entries of each kind are adjacent, so the difference of two
-// positions counts them.
+// positions counts them. A consumer's active time is omitted if it equals the seen time, and below format version 8.
 
 import KVBase
 
@@ -26,12 +26,15 @@ public struct GroupProgress: Hashable, Sendable {
 
 public struct StreamConsumer: Hashable, Sendable {
     public var name: ByteSlice
-    /// When the consumer last read or claimed entries.
+    /// When the consumer last tried to read or claim entries.
     public var seenTime: Timestamp
+    /// When an entry last became pending for the consumer; nil if none ever has.
+    public var activeTime: Timestamp?
 
-    public init(name: ByteSlice, seenTime: Timestamp) {
+    public init(name: ByteSlice, seenTime: Timestamp, activeTime: Timestamp?) {
         self.name = name
         self.seenTime = seenTime
+        self.activeTime = activeTime
     }
 }
 
@@ -85,10 +88,13 @@ public struct GroupRecord: Hashable, Sendable {
             group = try takeName()
             switch key.popFirst().flatMap(GroupKeys.Section.init) {
             case .consumers:
+                let seen = try value.takeOrdered()
+                let active = value.isEmpty ? seen : try value.takeOrdered()
                 content = .consumer(
                     StreamConsumer(
                         name: try name(key.take(key.count)),
-                        seenTime: Timestamp(milliseconds: try value.takeOrdered())))
+                        seenTime: Timestamp(milliseconds: seen),
+                        activeTime: active == .max ? nil : Timestamp(milliseconds: active)))
             case .pending:
                 let time = Timestamp(milliseconds: try value.takeOrdered())
                 let count = Int64(bitPattern: try value.takeOrdered())
@@ -142,6 +148,14 @@ struct GroupKeys {
 extension GroupProgress {
     var stored: ByteSlice {
         lastDeliveredID.key + ByteSlice(ordered: UInt64(bitPattern: entriesRead ?? -1))
+    }
+}
+
+extension StreamConsumer {
+    func stored(at version: FormatVersion) -> ByteSlice {
+        let seen = ByteSlice(ordered: seenTime.milliseconds)
+        guard version >= .consumerActivity, activeTime != seenTime else { return seen }
+        return seen + ByteSlice(ordered: activeTime?.milliseconds ?? .max)
     }
 }
 

@@ -33,7 +33,9 @@ struct MemberTree<Element> {
         guard record.pages.count > 0, tree.count > CollectionLimits.wholeScanElementsMax else {
             return ScanPage(elements: try all().all())
         }
-        guard let first = UInt32(exactly: cursor) else { return ScanPage() }
+        guard let first = UInt32(exactly: cursor) else {
+            throw DatabaseError(.invalidRequest, "invalid cursor: start again from 0")
+        }
         var entries = tree.entries(try tree.seek(MemberKey.start(of: first)).position..<tree.count)
         var page = ScanPage<Element>()
         var (visited, byteCount, lastHash) = (0, 0, first)

@@ -139,7 +139,7 @@ private struct SalvageWriter {
             if !(isFallback && isKnown) { try group.setProgress(progress) }
         case .consumer(let consumer):
             if isFallback, try group.hasConsumer(consumer.name) { return }
-            try group.touch(consumer: consumer.name, at: consumer.seenTime)
+            try group.set(consumer)
         case .pending(let entry):
             if isFallback, try group.pending(entry.id) != nil { return }
             try group.restore(entry)

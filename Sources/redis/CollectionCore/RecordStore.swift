@@ -12,8 +12,8 @@ public protocol RecordStore: AnyObject {
     var allowsPages: Bool { get }
     /// Whether a page may exceed the size limit of values, to hold a large hash field. True from format version 7.
     var allowsLargeFields: Bool { get }
-    /// Whether consumer groups may be created. True from format version 7.
-    var allowsConsumerGroups: Bool { get }
+    /// The cluster's format version, which limits what may be written.
+    var formatVersion: FormatVersion { get }
 
     /// Reads a key's value; nil if it is missing or has expired. Throws `.isTable` for the name of a table.
     func value(of key: Bytes) throws(DatabaseError) -> NewValue?
@@ -49,7 +49,7 @@ public protocol RecordStore: AnyObject {
 
 extension RecordStore {
     public var allowsLargeFields: Bool { true }
-    public var allowsConsumerGroups: Bool { true }
+    public var formatVersion: FormatVersion { .highest }
 
     public func reserve(_ byteCount: Int) throws(DatabaseError) {}
 

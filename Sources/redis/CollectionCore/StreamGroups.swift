@@ -27,14 +27,14 @@ public struct StreamGroups {
     public func create(_ name: ByteSlice, _ progress: GroupProgress) throws(DatabaseError)
         -> ConsumerGroup
     {
-        guard record.store.allowsConsumerGroups else {
+        guard record.store.formatVersion >= .consumerGroups else {
             throw DatabaseError(
                 .refused,
                 "consumer groups need format version \(FormatVersion.consumerGroups.rawValue):"
                     + " finalize the upgrade; see kvctl upgrade status")
         }
         try CollectionLimits.check(groupName: name.count)
-        var group = ConsumerGroup(name: name, progress: progress, in: record.secondary)
+        var group = ConsumerGroup(name: name, progress: progress, in: record)
         try group.setProgress(progress)
         return group
     }
@@ -57,6 +57,6 @@ public struct StreamGroups {
         guard case .progress(let progress) = decoded.content else {
             throw .corruptCollection("its consumer groups are out of order")
         }
-        return ConsumerGroup(name: decoded.group, progress: progress, in: record.secondary)
+        return ConsumerGroup(name: decoded.group, progress: progress, in: record)
     }
 }

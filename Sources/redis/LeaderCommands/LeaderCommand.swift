@@ -76,7 +76,7 @@ public struct Wait: Sendable {
     public var group: Bytes?
     /// The earliest expiry time of `keys`, if an expiry ends the wait; otherwise `.never`.
     public var expiry = Timestamp.never
-    /// The arguments to retry with, if they differ: XREAD replaces `$` with the current ID.
+    /// The arguments to retry with, if they differ: XREAD replaces `$` with the current ID, for example.
     public var retry: [Bytes]?
 
     public init(keys: [Bytes], consumes: Bool, retry: [Bytes]? = nil) {

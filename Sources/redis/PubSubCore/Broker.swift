@@ -72,6 +72,9 @@ struct Broker: Sendable {
             switch request {
             case .publish(let publication):
                 return .counts([forward(publication, term, &work, backlog, &output)])
+            case .reportLoss(let publication):
+                dropReceivers(of: publication, &work, &output)
+                return .counts([])
             case .subscribe(let client, let kind, let names):
                 work += names.count * Self.entryWork
                 try subscriptions.insert(
@@ -170,6 +173,24 @@ struct Broker: Sendable {
             output.append((router, .message(publication)))
         }
         return total
+    }
+
+    /// Unsubscribes the receivers of a lost message, or all subscribers for nil, and tells their routers. A router that
+    /// receives no messages yet learns of the loss when it joins.
+    private mutating func dropReceivers(
+        of publication: Publication?, _ work: inout Int, _ output: inout Hub.Output
+    ) {
+        let receivers = Set(
+            publication.map { index.receivers(of: $0).flatMap(\.subscribers) } ?? index.subscribers)
+        work += index.patternCount * (Self.entryWork + (publication?.channel.count ?? 0))
+        work += receivers.count * Self.entryWork
+        let byRouter = Dictionary(grouping: receivers.sorted(), by: Self.router)
+        for (router, subscribers) in byRouter.sorted(by: { $0.key < $1.key })
+        where isStreaming[router] == true {
+            let clients = subscribers.map { UInt32(truncatingIfNeeded: $0) }
+            remove(clients: clients, of: router)
+            output.append((router, .dropped(clients)))
+        }
     }
 
     /// Charges a message for a slow router to the users of its `receivers`, the subscribers on that router.

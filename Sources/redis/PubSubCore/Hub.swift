@@ -155,7 +155,7 @@ public struct Hub: Sendable {
             receipt.results = broker.restore(batch.requests, from: router, users: header.users)
         } else if header.step == .work, receipt.standing == .admitted {
             receipt.results = execute(batch, from: router, users: header.users, backlog, &output)
-            if batch.requests.contains(where: { $0.publication != nil }) {
+            if batch.requests.contains(where: \.isPublication) {
                 receipt.positions = tenure!.takePositions(for: header.member)
             }
         }
@@ -171,9 +171,10 @@ public struct Hub: Sendable {
             batch.requests, from: router, users: users, term: batch.term, backlog: backlog,
             into: &output)
         guard tenure != nil else { return results }
-        var published: [Publication] = []
-        for case (.publish(let publication), .counts) in zip(batch.requests, results) {
-            published.append(publication)
+        var published: [Publication?] = []
+        for case (let request, .counts) in zip(batch.requests, results) {
+            if let publication = request.publication { published.append(publication) }
+            if case .reportLoss(let publication) = request { published.append(publication) }
         }
         guard !published.isEmpty else { return results }
         var sent: [RouterID: UInt64] = [:]

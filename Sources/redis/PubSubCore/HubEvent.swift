@@ -55,7 +55,8 @@ public enum HubEvent: Hashable, Sendable {
     case receipt(HubReceipt)
     case joined(HubWelcome)
     case roster(HubRoster)
-    /// The hub has dropped all subscriptions of these clients, whose user has too many unsent bytes.
+    /// The hub has dropped all subscriptions of these clients, because their user has too many unsent bytes or a
+    /// message for them was lost.
     case dropped([UInt32])
     /// The last event of a tenure, the period for which one node is the hub. `finalSeat` is set if the node will not be
     /// the hub again in the same Raft term.

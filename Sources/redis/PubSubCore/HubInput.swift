@@ -32,8 +32,19 @@ public enum HubRequest: Hashable, Sendable {
     case listNames(SubscriptionKind, pattern: Bytes)
     case countSubscribers(SubscriptionKind, [Bytes])
     case countPatterns
+    /// Closes the subscribers that would receive this message, or all subscribers for nil, because a message of a
+    /// committed write may be lost. Needs format version 8.
+    case reportLoss(Publication?)
 
     var publication: Publication? { if case .publish(let value) = self { value } else { nil } }
+
+    /// Whether the request concerns the subscribers of all routers, like a message.
+    public var isPublication: Bool {
+        switch self {
+        case .publish, .reportLoss: true
+        case .subscribe, .unsubscribe, .listNames, .countSubscribers, .countPatterns: false
+        }
+    }
 
     /// The encoded size, without fixed fields.
     public var byteCount: Int {
@@ -44,6 +55,7 @@ public enum HubRequest: Hashable, Sendable {
             PubSubLimits.byteCount(of: names)
         case .listNames(_, let pattern): pattern.count
         case .countPatterns: 0
+        case .reportLoss(let publication): publication?.byteCount ?? 0
         }
     }
 
@@ -51,7 +63,7 @@ public enum HubRequest: Hashable, Sendable {
     /// fits in a frame, and the hub checks again.
     public func checkSizes() throws(DatabaseError) {
         switch self {
-        case .publish(let publication):
+        case .publish(let publication), .reportLoss(let publication?):
             try PubSubLimits.checkName(byteCount: publication.channel.count)
             guard publication.message.count <= PubSubLimits.messageBytesMax else {
                 throw DatabaseError(
@@ -67,7 +79,7 @@ public enum HubRequest: Hashable, Sendable {
                         + " \(PubSubLimits.listBytesMax >> 20) MiB")
             }
         case .listNames(_, let pattern): try PubSubLimits.checkName(byteCount: pattern.count)
-        case .countPatterns: break
+        case .countPatterns, .reportLoss(nil): break
         }
     }
 
@@ -95,6 +107,10 @@ public enum HubRequest: Hashable, Sendable {
             writer.write(kind.rawValue)
             writer.write(names: names)
         case .countPatterns: writer.write(UInt8(5))
+        case .reportLoss(let publication):
+            writer.write(UInt8(6))
+            writer.write(publication != nil)
+            publication?.encode(into: &writer)
         }
     }
 
@@ -110,6 +126,7 @@ public enum HubRequest: Hashable, Sendable {
         case 3: self = try .listNames(reader.readEnum(), pattern: reader.readBytes())
         case 4: self = try .countSubscribers(reader.readEnum(), reader.readNames())
         case 5: self = .countPatterns
+        case 6: self = try .reportLoss(reader.readBool() ? Publication(from: &reader) : nil)
         case let tag: throw DatabaseError.unknownTag(tag)
         }
     }

@@ -20,6 +20,11 @@ public struct Publication: Hashable, Sendable {
         self.isSharded = isSharded
     }
 
+    /// The empty message on the same channel, which stands for any message there.
+    public var withoutContent: Publication {
+        Publication(channel: channel, message: [], isSharded: isSharded)
+    }
+
     public var byteCount: Int { channel.count + message.count }
     /// The size of a frame with the message: its header, tag, flag and two lengths take 22 bytes.
     var frameByteCount: Int { byteCount + 22 }

@@ -27,12 +27,12 @@ struct Tenure: Sendable {
         }
 
         /// Returns a copy with the channels of `publications` added, or nil if that would exceed `channelsMax`
-        /// channels.
-        func adding(_ publications: [Publication]) -> Absence? {
+        /// channels or one of them is unknown.
+        func adding(_ publications: [Publication?]) -> Absence? {
             var grown = self
             for one in publications {
-                grown.channels.insert(
-                    Publication(channel: one.channel, message: [], isSharded: one.isSharded))
+                guard let one else { return nil }
+                grown.channels.insert(one.withoutContent)
             }
             return grown.channels.count <= Self.channelsMax ? grown : nil
         }
@@ -273,8 +273,9 @@ struct Tenure: Sendable {
 
     // MARK: Messages
 
-    /// Records the publications of one batch. `sent` counts the resulting events by connection.
-    mutating func didPublish(_ publications: [Publication], sent: [Hub.RouterID: UInt64]) {
+    /// Records the publications of one batch, including lost ones; nil is a lost message on an unknown channel. `sent`
+    /// counts the resulting events by connection.
+    mutating func didPublish(_ publications: [Publication?], sent: [Hub.RouterID: UInt64]) {
         clock += 1 + sent.values.reduce(0, +)
         sinceOpening = sinceOpening?.adding(publications)
         for index in members.indices {

@@ -70,6 +70,18 @@ public struct OversizedCommand: Hashable, Sendable {
     /// The size of that argument in bytes, as its RESP header declared it.
     public let argumentBytes: Int
     public let argumentCount: Int
+
+    /// The error for a client whose parser has the default `CommandLimits`.
+    public var error: DatabaseError {
+        let limits = CommandLimits()
+        return DatabaseError(
+            .tooLarge,
+            argumentBytes > limits.argumentBytesMax
+                ? "argument \(argumentIndex) has \(argumentBytes) bytes; keys and values can have"
+                    + " at most \(Limits.valueBytesMax) bytes"
+                : "command too large: all its arguments together can have at most"
+                    + " \(limits.commandBytesMax >> 20) MiB")
+    }
 }
 
 /// The sizes that a parser accepts.

@@ -46,14 +46,14 @@ import Testing
         let deliveries = (1...2).map { "OK [[s [[\($0)-0 [f v]]]]]" }
         #expect(consumers.map(\.replies) == deliveries + [nil])
         #expect(other.replies == deliveries[0])
-        #expect(try !cluster.say("SELECT 1, XINFO CONSUMERS s g").contains("gone"))
+        try cluster.expect("SELECT 1, XPENDING s g - + 9 gone", "OK []")
     }
 
     @Test(arguments: [
-        ("XGROUP DESTROY s g", "NOGROUP"), ("DEL s", "UNBLOCKED"), ("SET s v", "UNBLOCKED"),
-        ("RENAME s t", "UNBLOCKED"), ("XADD t 1 f v, RENAME t s", "NOGROUP"),
-        ("MULTI, DEL s, XLEN s, EXEC", "UNBLOCKED"), ("PEXPIRE s 700", "UNBLOCKED"),
-        ("FLUSHDB", "UNBLOCKED"),
+        ("XGROUP DESTROY s g", "NOGROUP"), ("DEL s", "NOGROUP"), ("SET s v", "WRONGTYPE"),
+        ("RENAME s t", "NOGROUP"), ("XADD t 1 f v, RENAME t s", "NOGROUP"),
+        ("MULTI, DEL s, XLEN s, EXEC", "NOGROUP"), ("PEXPIRE s 700", "NOGROUP"),
+        ("FLUSHDB", "NOGROUP"),
     ])
     func blockedConsumersLearnThatTheirGroupIsGone(change: String, error: String) throws {
         let cluster = try SimulatedCluster.start()

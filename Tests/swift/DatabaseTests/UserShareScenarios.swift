@@ -80,7 +80,10 @@ import Testing
         let others = try cluster.pipeline(
             (0...1_024).map { ["SCRIPT", "LOAD", "return \($0)"] }, on: flood)
         let exists = "SCRIPT EXISTS \(own) \(others[0].brief) \(others[1].brief)"
-        try cluster.expect("\(exists), SCRIPT FLUSH, \(exists)", "[1 0 1] OK [0 0 0]", on: shop)
+        // A restart empties the router's cache, which has all of them.
+        cluster.routers[0].restart()
+        try cluster.waitUntilSettled()
+        try cluster.expect("\(exists), SCRIPT FLUSH, \(exists)", "[1 0 1] OK [0 0 0]")
     }
 
     @Test func errorsNameTheFormatVersionThatLiftsALimit() throws {

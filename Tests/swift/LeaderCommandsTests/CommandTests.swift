@@ -91,6 +91,9 @@ import Testing
         ZSCORE z c => inf
         ZMSCORE z b x => *2 3 $-1
         ZRANK z c => :2
+        ZREVRANK z nobody WITHSCORE => *-1
+        ZRANK z c WITHSCORES => -ERR
+        ZRANK z c WITHSCORE x => -ERR
         ZREVRANK z c => :0
         ZCOUNT z (1.1 +inf => :2
         ZRANGE z +inf 0 BYSCORE REV LIMIT 1 1 WITHSCORES => *2 b 3
@@ -141,7 +144,7 @@ import Testing
         XAUTOCLAIM s g ann 0 - COUNT 5 => *3 0-0 *1 *2 2-0 *2 f b *1 1-0
         XACK s g 2 3 => :1
         KV.XRESTORE s g 2 7 CONSUMER eve 999999 PENDING 1 eve 5 3 => +OK
-        XINFO CONSUMERS s g => *3 *6 name ann pending :0 idle :0 *6 name bob pending :0 idle :0 *6 name eve pending :1 idle :1
+        XINFO CONSUMERS s g => *3 *8 name ann pending :0 idle :0 inactive :0 *8 name bob pending :0 idle :0 inactive :0 *8 name eve pending :1 idle :1 inactive :1
         XGROUP DELCONSUMER s g eve => :1
         XGROUP SETID s g 0 ENTRIESREAD 1 => +OK
         XREADGROUP GROUP g ann NOACK STREAMS s > => *1 *2 s *1 *2 2-0 *2 f b
@@ -159,6 +162,7 @@ import Testing
         XREAD STREAMS x s 0 1000000 => *1 *2 s *1 *2 1000000-1 *2 f 3
         XSETID s 7 => -ERR
         XDEL s 1000000-1 9 => :1
+        XSETID s 1000000-0 => -ERR
         XINFO STREAM s => *20 length :1 radix-tree-keys :0 radix-tree-nodes :0 last-generated-id 1000000-1 max-deleted-entry-id 1000000-1 entries-added :3 recorded-first-entry-id 1000000-0 groups :0 first-entry *2 1000000-0 *2 f 2 last-entry *2 1000000-0 *2 f 2
         XINFO STREAM s FULL COUNT 0 => *18 length :1 radix-tree-keys :0 radix-tree-nodes :0 last-generated-id 1000000-1 max-deleted-entry-id 1000000-1 entries-added :3 recorded-first-entry-id 1000000-0 entries *1 *2 1000000-0 *2 f 2 groups *0
         XINFO STREAM s COUNT 1 => -ERR

@@ -25,9 +25,9 @@ import ValueCore
             XTRIM s MAXLEN 3 => :6
             \(group) 1-0 entries-read :1 lag :3
             XREADGROUP GROUP g ann COUNT 1 NOACK STREAMS s > => *1 *2 s *1 *2 7-0 *2 f v
-            \(group) 7-0 entries-read :2 lag :2
+            \(group) 7-0 entries-read :7 lag :2
             XDEL s 8 => :1
-            \(group) 7-0 entries-read :2 lag :1
+            \(group) 7-0 entries-read :7 lag :1
             """)
     }
 
@@ -45,7 +45,7 @@ import ValueCore
             XAUTOCLAIM s g bob 200 0 => *3 0-0 *1 *2 1-0 *2 f v *0
             XCLAIM s g bob 100 2 IDLE 7 JUSTID => *1 2-0
             XPENDING s g - + 9 bob => *2 *4 1-0 bob :0 :2 *4 2-0 bob :7 :1
-            XINFO CONSUMERS s g => *2 *6 name ann pending :0 idle :100 *6 name bob pending :2 idle :0
+            XINFO CONSUMERS s g => *2 *8 name ann pending :0 idle :100 inactive :100 *8 name bob pending :2 idle :0 inactive :0
             """)
         // The next leader's clock may be slower.
         client.store.now = Timestamp(milliseconds: 5)
@@ -59,13 +59,53 @@ import ValueCore
         try client.expect("XAUTOCLAIM s g bob 1 0 COUNT 2 => *3 21-0 *0 *0")
     }
 
+    @Test(arguments: [
+        "XREADGROUP GROUP g c STREAMS s >", "XREADGROUP GROUP g c STREAMS s 0",
+        "XAUTOCLAIM s g c 0 0", "XCLAIM s g c 0 1",
+    ])
+    func aPollingConsumerIsSeenWithOneWritePerSecond(poll: String) throws {
+        try client.run("XGROUP CREATE s g 0 MKSTREAM")
+        var writingPolls = 0
+        for _ in 0..<30 {
+            try client.run(poll)
+            if client.writeCount > 0 { writingPolls += 1 }
+            advance(by: 100)
+        }
+        #expect(writingPolls == 3)
+        try client.expect("XINFO CONSUMERS s g => *1 *8 name c pending :0 idle :1000 inactive :-1")
+    }
+
+    /// Below version 8 a consumer has only the one time that older nodes can read.
+    @Test(arguments: [(FormatVersion.seventh, 0), (.eighth, 5_000)])
+    func anEmptyReadIsNoActivity(version: FormatVersion, inactive: Int) throws {
+        client.store.formatVersion = version
+        try client.run("XGROUP CREATE s g 0 MKSTREAM")
+        try client.run("XADD s 1 f v")
+        try client.run("XREADGROUP GROUP g c STREAMS s >")
+        advance(by: 5_000)
+        try client.run("XREADGROUP GROUP g c STREAMS s >")
+        client.store.formatVersion = .highest
+        try client.expect(
+            "XINFO CONSUMERS s g => *1 *8 name c pending :1 idle :0 inactive :\(inactive)")
+    }
+
     /// A write would wake the other blocked consumers, whose attempts would wake this one again.
+    @Test func aRetryThatFindsNothingWritesNothing() throws {
+        try client.run("XGROUP CREATE s g 0 MKSTREAM")
+        try client.run("XREADGROUP GROUP g c BLOCK 0 STREAMS s >")
+        let retry = try #require(client.wait?.retry)
+        advance(by: 5_000)
+        _ = try client.encodedReply(retry)
+        #expect(client.writeCount == 0 && client.wait != nil)
+    }
+
     @Test func commandsWithoutEffectWriteNothing() throws {
         try client.run("XGROUP CREATE s g 0 MKSTREAM")
+        try client.run("XGROUP CREATECONSUMER s g c")
         for line in [
             "XREADGROUP GROUP g c BLOCK 0 STREAMS s >", "XACK s g 1", "XAUTOCLAIM s g c 0 0",
             "XCLAIM s g c 0 1 FORCE", "XGROUP CREATE s g 0", "XGROUP DESTROY s h",
-            "XGROUP DELCONSUMER s g c", "XGROUP SETID s g 0", "XACK missing g 1",
+            "XGROUP DELCONSUMER s g d", "XGROUP SETID s g 0", "XACK missing g 1",
         ] {
             try client.run(line)
             #expect(client.writeCount == 0, "\(line)")
@@ -73,8 +113,8 @@ import ValueCore
     }
 
     @Test(arguments: [
-        ("DEL s", "-UNBLOCKED the stream"), ("SET s v", "-UNBLOCKED the stream"),
-        ("XGROUP DESTROY s g", "-NOGROUP the consumer group this client was blocked on"),
+        ("DEL s", "-NOGROUP No such key"), ("SET s v", "-WRONGTYPE"),
+        ("XGROUP DESTROY s g", "-NOGROUP No such key"),
         ("XADD s 1 f v", "*1"),
     ])
     func aBlockedReadIsRetried(after change: String, reply: String) throws {
@@ -86,7 +126,7 @@ import ValueCore
     }
 
     @Test func groupsNeedTheirFormatVersion() throws {
-        client.store.allowsConsumerGroups = false
+        client.store.formatVersion = .sixth
         try client.expect(
             """
             XGROUP CREATE s g 0 MKSTREAM => -ERR

@@ -23,13 +23,15 @@ private final class MovingShard: ProgramHost {
     let partitioning = Partitioning.range
     let allowsPages = true
     let allowsLargeFields = true
-    let allowsConsumerGroups = true
+    let formatVersion = FormatVersion.highest
     let writeBytesMax = Int.max
     let allowsLargeReplies = true
     private(set) var budget = ProgramBudget(.standard, share: .standard, on: LoopThread())
     let lackOfSpace: DatabaseError? = nil
     let elapsed = Nanoseconds.zero
     var isObstructed: Bool { !misses.keys.isEmpty }
+
+    func isAwaited(_ key: Bytes) -> Bool { false }
 
     private let owned = OwnedShard(
         shard: Shard(

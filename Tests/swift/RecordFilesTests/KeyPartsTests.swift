@@ -77,9 +77,8 @@ import Testing
             words(stream(deleted: 3, added: 2))[0].last
                 == "XSETID k 5-0 ENTRIESADDED 2 MAXDELETEDID 3-0")
         #expect(
-            words(stream(deleted: 7, added: 2))[0].suffix(2) == [
-                "XSETID k 7-0 ENTRIESADDED 2 MAXDELETEDID 7-0", "XSETID k 5-0",
-            ])
+            words(stream(deleted: 7, added: 2))[0].last
+                == "XSETID k 7-0 ENTRIESADDED 2 MAXDELETEDID 7-0")
         let original = try digest(stream(deleted: 3, added: 2))
         #expect(try original.difference(from: digest(stream(deleted: 4, added: 2))) == .value)
         #expect(try original.difference(from: digest(stream(deleted: 3, added: 3))) == .value)

@@ -89,10 +89,13 @@ import Testing
         _ world: inout World, count: Int, _ change: (inout World) -> Void = { _ in }
     ) -> Outcome? {
         var outcome = Outcome()
-        var cursors = CursorTable(first: 1)
+        var cursors = CursorTable(seed: 1)
         var cursor: UInt64 = 0
         repeat {
-            guard var page = ScanPage(table: [], cursor: cursor, count: count, cursors: cursors)
+            guard
+                var page = ScanPage(
+                    table: [], cursor: cursor, count: count, cursors: cursors,
+                    formatVersion: .highest)
             else {
                 Issue.record("cursor \(cursor) is refused")
                 return nil
@@ -111,8 +114,10 @@ import Testing
                     break steps
                 }
             }
-            #expect(cursor >> 53 == 0)
-            if cursor != 0, cursor >> 52 == 0 { outcome.remembered.append(cursor) }
+            #expect(cursor < 100_000_000_000_000)
+            if cursor != 0, !ScanCursor.numbers.contains(cursor) {
+                outcome.remembered.append(cursor)
+            }
             outcome.pages += 1
         } while cursor != 0 && outcome.pages < 5_000
         #expect(cursor == 0)
@@ -194,12 +199,12 @@ import Testing
         #expect(found.remembered.count > 5 && found.largestPage <= 1_000)
         // Another router does not know them.
         for cursor in found.remembered {
-            #expect(!isCursor(cursor, CursorTable(first: 1_000)))
+            #expect(!isCursor(cursor, CursorTable(seed: 100_000)))
         }
     }
 
     @Test func theOldestCursorsAreForgotten() {
-        var cursors = CursorTable(first: 7)
+        var cursors = CursorTable(seed: 7)
         let first = cursors.remember([1], of: [2])
         #expect(isCursor(first, table: [2], cursors) && !isCursor(first, table: [3], cursors))
         for _ in 1..<65_536 { _ = cursors.remember([1], of: [2]) }
@@ -211,18 +216,32 @@ import Testing
     }
 
     private func isCursor(_ number: UInt64, table: Bytes = [], _ cursors: CursorTable) -> Bool {
-        ScanPage(table: table, cursor: number, count: 1, cursors: cursors) != nil
+        ScanPage(table: table, cursor: number, count: 1, cursors: cursors, formatVersion: .highest)
+            != nil
     }
 
     @Test(arguments: [1, 65_536, 1 << 52 - 1, 1 << 53, 1 << 60, .max] as [UInt64])
     func otherNumbersAreNoCursors(number: UInt64) {
-        #expect(!isCursor(number, CursorTable(first: 7)))
+        #expect(!isCursor(number, CursorTable(seed: 7)))
     }
 
-    @Test func aCursorKeepsItsSteps() {
+    @Test func aScanContinuesThroughAnUpgradeUnlessItsCursorWasRounded() {
+        // The cursor of release 0.5 for the position "ab".
+        let long: UInt64 = 1 << 52 + 1 + 2 * 79
+        for version in [FormatVersion.seventh, .eighth] {
+            #expect(ScanCursor.steps(of: long, at: version) == [.byte(97), .byte(98)])
+        }
+        #expect(ScanCursor.steps(of: long / 100 * 100, at: .seventh) != nil)
+        #expect(ScanCursor.steps(of: long / 100 * 100, at: .eighth) == nil)
+        // Such a number can be a cursor that is local to a router of release 0.5.
+        #expect(ScanCursor.steps(of: ScanCursor.numbers.lowerBound + 1, at: .seventh) == nil)
+    }
+
+    @Test(arguments: [FormatVersion.seventh, .eighth])
+    func aCursorKeepsItsSteps(version: FormatVersion) {
         var random = SeededRandom(seed: 1)
         for _ in 0..<500 {
-            var cursor = ScanCursor()
+            var cursor = ScanCursor(at: version)
             var steps: [ScanCursor.Step] = []
             while true {
                 let step: ScanCursor.Step =
@@ -239,9 +258,13 @@ import Testing
                 cursor = longer
                 steps.append(step)
             }
-            #expect(ScanCursor.steps(of: cursor.number) == steps)
+            #expect(ScanCursor.steps(of: cursor.number, at: version) == steps)
         }
         // Any number leads somewhere or nowhere, and ends no process.
-        for _ in 0..<5_000 { _ = ScanCursor.steps(of: 1 << 52 + random.below(1 << 52)) }
+        let range = version == .seventh ? ScanCursor.longNumbers : ScanCursor.numbers
+        for _ in 0..<5_000 {
+            let number = range.lowerBound + random.below(UInt64(range.count))
+            _ = ScanCursor.steps(of: number, at: version)
+        }
     }
 }

@@ -72,16 +72,13 @@ public enum CollectionWrites {
     }
 
     private static func commands(setting history: StreamHistory, of key: Bytes) -> [[Bytes]] {
-        func setID(_ id: StreamItem.ID) -> [Bytes] { [word("XSETID"), key, word("\(id)")] }
         var options: [String] = []
         if let count = history.entriesAdded {
             options += ["ENTRIESADDED", "\(Int64(clamping: count))"]
         }
         let deleted = history.greatestDeletedID ?? .zero
         if deleted != .zero { options += ["MAXDELETEDID", "\(deleted)"] }
-        // XSETID refuses a deleted ID above the last ID, but can lower the last ID afterwards.
-        let first = setID(max(history.lastID, deleted)) + options.map(word)
-        return deleted > history.lastID ? [first, setID(history.lastID)] : [first]
+        return [[word("XSETID"), key, word("\(history.greatestUsedID)")] + options.map(word)]
     }
 
     /// Returns the name of the Redis command that writes a value of `type`, in lowercase as COMMAND LIST reports it.

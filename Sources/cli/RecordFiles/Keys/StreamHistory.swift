@@ -16,12 +16,17 @@ public struct StreamHistory: Hashable, Sendable {
         self.entriesAdded = entriesAdded
     }
 
+    /// The last ID to give a copy of the stream. Redis 7.0 lets XSETID lower `lastID` below a deleted ID, which must
+    /// not be issued again.
+    var greatestUsedID: StreamItem.ID { max(lastID, greatestDeletedID ?? .zero) }
+
     /// Returns whether the two histories are equal, ignoring counters that are unknown in either.
     func agrees(with other: StreamHistory) -> Bool {
         func agree<Value: Equatable>(_ first: Value?, _ second: Value?) -> Bool {
             first == nil || second == nil || first == second
         }
-        return lastID == other.lastID && agree(greatestDeletedID, other.greatestDeletedID)
+        return greatestUsedID == other.greatestUsedID
+            && agree(greatestDeletedID, other.greatestDeletedID)
             && agree(entriesAdded, other.entriesAdded)
     }
 }

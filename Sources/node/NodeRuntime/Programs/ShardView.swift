@@ -46,6 +46,7 @@ final class ShardView: ProgramHost {
         let writes: WritePipeline
         let log: ProgramLog
         let listings: KeyListings
+        let store: ReplicaStore
     }
 
     /// How long an evaluation continues after it first misses a record of the shard's former owner, to discover the
@@ -55,7 +56,7 @@ final class ShardView: ProgramHost {
     let now: Timestamp
     let loggedTime: Timestamp
     let allowsLargeFields: Bool
-    let allowsConsumerGroups: Bool
+    let formatVersion: FormatVersion
     let writeBytesMax: Int
     let allowsLargeReplies: Bool
     let lackOfSpace: DatabaseError?
@@ -107,7 +108,8 @@ final class ShardView: ProgramHost {
         owned = shards.main
         replica =
             isForWorker
-            ? nil : Replica(writes: writes, log: programs.log, listings: programs.listings)
+            ? nil
+            : Replica(writes: writes, log: programs.log, listings: programs.listings, store: live)
         engine = isForWorker ? try live.engine.snapshot() : live.engine
         (store, key) = (live.id, isForWorker ? StorageKey() : live.key)
         former = shards.isImporting ? programs.former : nil
@@ -118,7 +120,7 @@ final class ShardView: ProgramHost {
         now = Timestamp(milliseconds: max(clock.floor.time, wallClock) / 1_000_000)
         loggedTime = basis == .applied ? Timestamp(live.state.floor) : now
         allowsLargeFields = formatVersion >= .largeFields
-        allowsConsumerGroups = formatVersion >= .consumerGroups
+        self.formatVersion = formatVersion
         if job.transaction != nil, formatVersion >= .hashPrograms {
             writeBytesMax = Limits.evaluatedTransactionBytesMax
         } else {
@@ -185,6 +187,13 @@ final class ShardView: ProgramHost {
         selectShard(of: key)
         if case .range = owned.partitioning { return owned.shard.range.contains(key) }
         return (try? locate(key)) != nil
+    }
+
+    func isAwaited(_ key: Bytes) -> Bool {
+        guard let replica, key.count <= Limits.keyBytesMax, (try? locate(key)) != nil else {
+            return false
+        }
+        return replica.store.awaitedKeys.contains(stableHash(self.key.bytes))
     }
 
     func value(of key: HashedBytes) throws(DatabaseError) -> NewValue? {

@@ -57,8 +57,6 @@ struct HashScan {
             try write(sorting: hash.fields().all())
         // Only routers can make cursors that keep the order of a table's scan.
         case .page where isDivisible: throw Self.needsParts
-        case .page(let cursor, _) where evaluation.largeHashes == .versioned && cursor > UInt32.max:
-            throw .invalidCursor
         case .page(let cursor, let options):
             let page = try hash.scan(from: cursor, count: options.count)
             try write(

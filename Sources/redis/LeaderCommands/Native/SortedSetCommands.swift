@@ -35,10 +35,11 @@ enum SortedSetCommands {
             "zmscore", -3, .reads, membersForm, "like ZSCORE, for several members",
             run: scores(isArray: true)),
         sortedSet.command(
-            "zrank", 3, .reads, "key member", "return the rank of a member, from the lowest score",
+            "zrank", -3, .reads, "key member [WITHSCORE]",
+            "return the rank of a member, from the lowest score",
             run: rank(isReversed: false)),
         sortedSet.command(
-            "zrevrank", 3, .reads, "key member",
+            "zrevrank", -3, .reads, "key member [WITHSCORE]",
             "return the rank of a member, from the highest score", run: rank(isReversed: true)),
         sortedSet.command(
             "zrandmember", -2, .reads, "key [count [WITHSCORES]]",
@@ -168,11 +169,16 @@ enum SortedSetCommands {
 
     private static func rank(isReversed: Bool) -> LeaderCommand.Body {
         { (command, evaluation) throws(DatabaseError) in
+            guard command.count <= 4 else { throw .wrongArity(isReversed ? "zrevrank" : "zrank") }
+            let withScore = command.count == 4
+            guard !withScore || command.argument(3, is: "WITHSCORE") else { throw .syntax }
             let set = try StoredSortedSet(command.bytes(1), in: evaluation.store)
             guard let rank = try set.rank(of: command.slice(2)) else {
-                return evaluation.reply.null()
+                return withScore ? evaluation.reply.nullArray() : evaluation.reply.null()
             }
+            if withScore { evaluation.reply.array(count: 2) }
             evaluation.write(isReversed ? set.count - 1 - rank : rank)
+            if withScore { evaluation.write(try set.score(of: command.slice(2))) }
         }
     }
 

@@ -63,6 +63,7 @@ struct StreamClaim {
             ids.append(id)
         }
         let (isForced, lastID) = try claim.readOptions(command, from: 5 + ids.count)
+        try opened.group.recordAttempt(of: claim.consumer, at: evaluation.store.now)
         if lastID > opened.group.progress.lastDeliveredID {
             try opened.group.setProgress(
                 GroupProgress(
@@ -89,6 +90,7 @@ struct StreamClaim {
         guard let opened = try GroupedStream(command, key: 1, group: 2, in: evaluation.store) else {
             return evaluation.writeMissingKeyOrGroup(command, key: 1, group: 2)
         }
+        try opened.group.recordAttempt(of: claim.consumer, at: evaluation.store.now)
         // Each change invalidates an iterator, so each step seeks the next entry.
         func pending(from id: StreamID?) throws(DatabaseError) -> PendingEntry? {
             guard let id else { return nil }
@@ -129,7 +131,7 @@ struct StreamClaim {
         let now = evaluation.store.now
         if let pending, pending.deliveryTime.age(at: now) < idleMin { return .skipped }
         let count = pending?.deliveryCount ?? 1
-        try opened.group.touch(consumer: consumer, at: now)
+        try opened.group.recordActivity(of: consumer, at: now)
         try opened.group.setPending(
             PendingEntry(
                 id: id, consumer: consumer, deliveryTime: deliveryTime,

@@ -140,6 +140,9 @@ enum StreamCommands {
         }
         var stream = try StoredStream(command.bytes(1), in: evaluation.store)
         guard stream.exists else { throw .noSuchKey }
+        guard id >= stream.history.greatestDeletedID else {
+            throw refuse("current max_deleted_entry_id")
+        }
         guard try stream.count(below: id, orEqual: true) == stream.count else {
             throw refuse("the target stream top item")
         }

@@ -2,7 +2,7 @@ import CollectionCore
 import KVBase
 
 /// Derives how many entries a consumer group has read, from the counters of its stream. Deletions can make that
-/// unknown, under the same conditions as in Redis 7.0.
+/// unknown, under the same conditions as in Redis 7.2.
 struct StreamCounters {
     private let history: StoredStream.History
     private let added: Int64
@@ -21,7 +21,10 @@ struct StreamCounters {
     /// `progress.lastDeliveredID`.
     func advancing(_ progress: GroupProgress, to id: StreamID) -> GroupProgress {
         var count = progress.entriesRead
-        if let known = count, !hasDeletions(from: id) {
+        // Counting on is right only if no entry was trimmed or deleted before the group could read it.
+        if let known = count, let firstID, progress.lastDeliveredID >= firstID,
+            !hasDeletions(from: progress.lastDeliveredID)
+        {
             count = known < .max ? known + 1 : nil
         } else if added > 0 {
             count = entriesAdded(through: id)

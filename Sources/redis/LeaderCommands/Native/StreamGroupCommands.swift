@@ -98,7 +98,7 @@ enum StreamGroupCommands {
     {
         try change(command, evaluation) { (_, group) throws(DatabaseError) in
             let isNew = try !group.hasConsumer(command.slice(4))
-            if isNew { try group.touch(consumer: command.slice(4), at: evaluation.store.now) }
+            if isNew { try group.recordAttempt(of: command.slice(4), at: evaluation.store.now) }
             evaluation.write(isNew)
         }
     }
@@ -131,7 +131,7 @@ enum StreamGroupCommands {
         var index = 5
         while index < command.count {
             if command.argument(index, is: "CONSUMER"), index + 2 < command.count {
-                try group.touch(consumer: command.slice(index + 1), at: time(index + 2))
+                try group.recordActivity(of: command.slice(index + 1), at: time(index + 2))
                 index += 3
             } else if command.argument(index, is: "PENDING"), index + 4 < command.count {
                 try group.restore(

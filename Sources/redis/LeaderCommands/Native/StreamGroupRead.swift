@@ -20,10 +20,6 @@ struct StreamGroupRead {
             try StreamGroupRead(command, evaluation).run(command)
         })
 
-    /// The ID argument that replaces `>` when a blocked command is retried, so that a missing key or group gets the
-    /// different error that Redis gives a blocked client.
-    private static let blockedID = Bytes(">blocked".utf8)
-
     private let options: StreamReadOptions
     private let consumer: ByteSlice
     private let evaluation: Evaluation
@@ -53,7 +49,7 @@ struct StreamGroupRead {
         guard servedCount == 0, options.timeout != nil else { return }
         let retry =
             (0..<options.keys.upperBound).map(command.bytes)
-            + options.keys.map { _ in Self.blockedID }
+            + options.keys.map { _ in StreamReadOptions.blockedMark }
         var wait = Wait(keys: options.keys.map(command.bytes), consumes: true, retry: retry)
         wait.group = command.bytes(options.group)
         for key in wait.keys {
@@ -68,20 +64,9 @@ struct StreamGroupRead {
         -> StreamID?
     {
         let (store, position) = (evaluation.store, key + options.keys.count)
-        let wasBlocked = command[position].elementsEqual(Self.blockedID)
-        if wasBlocked, try store.value(of: command.bytes(key))?.kind != .stream {
-            evaluation.reply.error("UNBLOCKED", "the stream key no longer exists")
-            return nil
-        }
         guard try GroupedStream(command, key: key, group: options.group, in: store) != nil else {
-            if wasBlocked {
-                evaluation.reply.error(
-                    "NOGROUP", "the consumer group this client was blocked on no longer exists")
-            } else {
-                evaluation.writeMissingKeyOrGroup(
-                    command, key: key, group: options.group,
-                    suffix: " in XREADGROUP with GROUP option")
-            }
+            evaluation.writeMissingKeyOrGroup(
+                command, key: key, group: options.group, suffix: " in XREADGROUP with GROUP option")
             return nil
         }
         guard !command.argument(position, is: "$") else {
@@ -90,11 +75,15 @@ struct StreamGroupRead {
                     + " of this consumer by specifying a proper ID, or use the > ID to get new"
                     + " messages. The $ ID would just return an empty result set.")
         }
-        return wasBlocked || command.argument(position, is: ">")
+        return wasBlocked(on: key, command) || command.argument(position, is: ">")
             ? .max : try StreamID(command.slice(position))
     }
 
-    /// Delivers the entries of the stream at argument `key`, and adds them to the reply. Returns false, and writes
+    private func wasBlocked(on key: Int, _ command: ParsedCommand) -> Bool {
+        command[key + options.keys.count].elementsEqual(StreamReadOptions.blockedMark)
+    }
+
+    /// Delivers the entries of the stream at argument `key`, and adds them to the reply. Returns false, and adds
     /// nothing, if new entries were wanted and the stream has none.
     private func serve(_ key: Int, of command: ParsedCommand, after start: StreamID)
         throws(DatabaseError) -> Bool
@@ -104,17 +93,20 @@ struct StreamGroupRead {
         guard var opened = try GroupedStream(command, key: key, group: options.group, in: store)
         else { return false }
         let stream = opened.stream
+        let read = try stream.count(below: opened.group.progress.lastDeliveredID, orEqual: true)
+        let isServed = start != .max || read < stream.count
+        // A retry that finds nothing must not write, since that would wake the next blocked consumer.
+        guard isServed || !wasBlocked(on: key, command) else { return false }
+        try opened.group.recordAttempt(of: consumer, at: store.now)
         if let first = start.successor {
             evaluation.reply.stream(command[key])
             try redeliver(from: first, in: opened)
-        } else {
-            let read = try stream.count(below: opened.group.progress.lastDeliveredID, orEqual: true)
-            guard read < stream.count else { return false }
+        } else if isServed {
             evaluation.reply.stream(command[key])
             try deliver((read..<stream.count).prefix(options.limit), in: &opened)
         }
         try stream.save()
-        return true
+        return isServed
     }
 
     private func deliver(_ range: Range<Int>, in opened: inout GroupedStream) throws(DatabaseError)
@@ -122,7 +114,7 @@ struct StreamGroupRead {
         let (now, counters) = (evaluation.store.now, try StreamCounters(opened.stream))
         let entries = opened.stream.entries(range)
         var progress = opened.group.progress
-        try opened.group.touch(consumer: consumer, at: now)
+        if !options.skipsPending { try opened.group.recordActivity(of: consumer, at: now) }
         evaluation.reply.array(count: range.count)
         while let entry = try entries.next() {
             try StreamCommands.write(entry, into: evaluation)
@@ -136,7 +128,6 @@ struct StreamGroupRead {
 
     private func redeliver(from first: StreamID, in opened: GroupedStream) throws(DatabaseError) {
         let (now, group) = (evaluation.store.now, opened.group)
-        try group.touch(consumer: consumer, at: now)
         let history = try group.pending(in: first ... .max, of: consumer)
         var delivered: [PendingEntry] = []
         try evaluation.writeArray { () throws(DatabaseError) in

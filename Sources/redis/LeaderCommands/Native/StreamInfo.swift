@@ -84,9 +84,10 @@ struct StreamInfo {
             return evaluation.writeMissingGroup(ofSubcommand: command)
         }
         try write(group.consumers()) { (consumer) throws(DatabaseError) in
-            try beginMap(pairs: 3, named: consumer.name)
+            try beginMap(pairs: 4, named: consumer.name)
             write("pending", try group.pendingCount(of: consumer.name))
             write("idle", consumer.seenTime.age(at: evaluation.store.now))
+            write("inactive", consumer.activeTime?.age(at: evaluation.store.now) ?? -1)
         }
     }
 
@@ -97,8 +98,10 @@ struct StreamInfo {
             try writePending(of: nil, in: group, limit: limit)
             evaluation.reply.bulk("consumers")
             try write(group.consumers()) { (consumer) throws(DatabaseError) in
-                try beginMap(pairs: 4, named: consumer.name)
+                try beginMap(pairs: 5, named: consumer.name)
                 write("seen-time", consumer.seenTime.milliseconds)
+                write(
+                    "active-time", consumer.activeTime.map { Int(clamping: $0.milliseconds) } ?? -1)
                 try writePending(of: consumer.name, in: group, limit: limit)
             }
         }

@@ -4,6 +4,7 @@ import CollectionCore
 import KVBase
 import RESP
 import RedisCommands
+import ValueCore
 
 enum StreamRead {
     static let command = CommandFamily(.stream).command(
@@ -21,13 +22,22 @@ enum StreamRead {
         let options = try StreamReadOptions(command, inGroup: false)
         let keys = options.keys
         var found: [(key: Int, stream: StoredStream, range: Range<Int>)] = []
-        var retry: [Bytes]?
+        let (store, mark) = (evaluation.store, StreamReadOptions.blockedMark)
+        var retryIDs: [Bytes] = []
         for key in keys {
-            let stream = try StoredStream(command.bytes(key), in: evaluation.store)
             let index = key + keys.count
+            var id = command.slice(index)
+            if id.starts(with: mark) {
+                id = id.dropFirst(mark.count)
+                // The client stays blocked while the key has another type.
+                guard try store.value(of: command.bytes(key))?.kind == .stream else {
+                    retryIDs.append(Bytes(id))
+                    continue
+                }
+            }
+            let stream = try StoredStream(command.bytes(key), in: store)
             if command.argument(index, is: "$") {
-                if retry == nil { retry = (0..<command.count).map(command.bytes) }
-                retry?[index] = Bytes(stream.history.lastID.text.utf8)
+                retryIDs.append(Bytes(stream.history.lastID.text.utf8))
                 continue
             }
             guard !command.argument(index, is: ">") else {
@@ -35,14 +45,20 @@ enum StreamRead {
                     "The > ID can be specified only when calling XREADGROUP using the GROUP <group>"
                         + " <consumer> option.")
             }
-            let start = try stream.count(below: StreamID(command.slice(index)), orEqual: true)
+            retryIDs.append(Bytes(id))
+            let start = try stream.count(below: StreamID(id), orEqual: true)
             if start < stream.count {
                 found.append((key, stream, (start..<stream.count).prefix(options.limit)))
             }
         }
         guard !found.isEmpty else {
             if options.timeout != nil {
-                evaluation.wait = Wait(keys: keys.map(command.bytes), consumes: false, retry: retry)
+                let prefix = store.formatVersion >= .markedReads ? mark : []
+                let retry = (0..<keys.upperBound).map(command.bytes) + retryIDs.map { prefix + $0 }
+                let isUnchanged = retry.indices.allSatisfy { command[$0].elementsEqual(retry[$0]) }
+                evaluation.wait = Wait(
+                    keys: keys.map(command.bytes), consumes: false, retry: isUnchanged ? nil : retry
+                )
             }
             return evaluation.reply.nullArray()
         }

@@ -4,6 +4,10 @@ import RedisCommands
 
 /// The arguments of XREAD and XREADGROUP.
 struct StreamReadOptions {
+    /// Marks the IDs of a command that is retried after it has blocked. It precedes each ID of XREAD, and replaces the
+    /// `>` of XREADGROUP.
+    static let blockedMark = Bytes(">blocked".utf8)
+
     /// The positions of the keys among the arguments. The keys' IDs follow them, in the same order.
     private(set) var keys = 0..<0
     private(set) var limit = Int.max
@@ -25,9 +29,10 @@ struct StreamReadOptions {
             let following = command.count - index - 1
             if following > 0, command.argument(index, is: "STREAMS") {
                 guard following % 2 == 0 else {
+                    let (name, symbol) = inGroup ? ("xreadgroup", ">") : ("xread", "$")
                     throw .invalid(
-                        "Unbalanced XREAD list of streams: for each stream key an ID or '$' must be specified."
-                    )
+                        "Unbalanced '\(name)' list of streams: for each stream key an ID or"
+                            + " '\(symbol)' must be specified.")
                 }
                 keys = index + 1..<index + 1 + following / 2
             } else if following > 0, command.argument(index, is: "COUNT") {

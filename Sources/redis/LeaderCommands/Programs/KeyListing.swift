@@ -118,7 +118,10 @@ public struct KeyListing {
     private mutating func page(at cursor: UInt64, _ options: ScanOptions) throws(DatabaseError)
         -> (records: [ListedRecord], cursor: UInt64)
     {
-        guard var page = ScanPage(table: [], cursor: cursor, count: options.count, cursors: nil)
+        guard
+            var page = ScanPage(
+                table: [], cursor: cursor, count: options.count, cursors: nil,
+                formatVersion: host.formatVersion)
         else { throw .invalidCursor }
         let range = readableRange(withPrefix: options.prefix)
         while true {

@@ -14,8 +14,7 @@ public protocol ProgramHost: AnyObject {
     var allowsPages: Bool { get }
     /// Whether a page may exceed the size limit of values, to hold a large hash field. True from format version 7.
     var allowsLargeFields: Bool { get }
-    /// Whether consumer groups may be created. True from format version 7.
-    var allowsConsumerGroups: Bool { get }
+    var formatVersion: FormatVersion { get }
     /// The most bytes of records and pages that one command, script or transaction may write.
     var writeBytesMax: Int { get }
     /// Whether the program's replies may exceed a frame.
@@ -30,6 +29,8 @@ public protocol ProgramHost: AnyObject {
     var elapsed: Nanoseconds { get }
 
     func holds(_ key: Bytes) -> Bool
+    /// Whether a blocked client is known to wait for a write to `key`.
+    func isAwaited(_ key: Bytes) -> Bool
     /// Reads a record, even if it has expired.
     func value(of key: HashedBytes) throws(DatabaseError) -> NewValue?
     /// Lists about the first `limit` keys of `range`, which must not be empty. The work is bounded, whatever the range

@@ -1,6 +1,7 @@
 // The response to a `Program`. It is logged with the effects, so that the next leader can give it too.
 
 import KVBase
+import PubSubCore
 
 public struct ProgramResult: Sendable {
     /// Why the program stopped. Commands without a reply had no effect, and neither did an unfinished transaction.
@@ -17,13 +18,6 @@ public struct ProgramResult: Sendable {
         /// The last command is a blocking one that found nothing. `retry` has the arguments with which to repeat it;
         /// empty if they are unchanged.
         case blocked(retry: [Bytes])
-    }
-
-    /// A message that a script has published. The router sends it after the commit.
-    public struct Message: Sendable {
-        public var channel: Bytes
-        public var payload: Bytes
-        public var isSharded: Bool
     }
 
     /// An inline hash that a command has left large enough to become a table.
@@ -43,7 +37,8 @@ public struct ProgramResult: Sendable {
     public var ending = Ending.finished
     /// The replies in RESP, one for each command that was run.
     public var replies: [Bytes] = []
-    public var messages: [Message] = []
+    /// The messages that scripts have published. The router sends them after the commit.
+    public var messages: [Publication] = []
     /// The inline hashes that should become tables. Empty unless `Program.convertsHashes` is set.
     public var largeHashes: [LargeHash] = []
     /// For each script that would have failed in a sharded database, the reason. Empty unless
@@ -70,7 +65,7 @@ public struct ProgramResult: Sendable {
         writer.write(list: replies) { $0.write($1) }
         writer.write(list: messages) { writer, message in
             writer.write(message.channel)
-            writer.write(message.payload)
+            writer.write(message.message)
             writer.write(message.isSharded)
         }
         if !largeHashes.isEmpty {
@@ -105,8 +100,8 @@ public struct ProgramResult: Sendable {
         }
         replies = try strings(&reader)
         messages = try reader.readList(elementBytesMin: 9) { (reader) throws(DatabaseError) in
-            Message(
-                channel: try reader.readBytes(), payload: try reader.readBytes(),
+            Publication(
+                channel: try reader.readBytes(), message: try reader.readBytes(),
                 isSharded: try reader.readBool())
         }
         while !reader.isAtEnd {

@@ -72,6 +72,7 @@ public struct ProgramRunner {
 
     private mutating func runPipeline() throws(DatabaseError) {
         try CommandReader.forEach(in: program) { command in
+            if overtakesBlockedClient(command) { return false }
             let start = workspace.beginUnit()
             var (reply, error) = evaluate(command)
             let retryBytes = evaluation.wait?.retry?.reduce(0) { $0 + $1.count + 4 } ?? 0
@@ -103,6 +104,17 @@ public struct ProgramRunner {
             return output.wait == nil && replyBytes < Self.pipelineBytesMax
                 && workspace.changedBytes < Self.pipelineBytesMax
                 && host.elapsed < Self.pipelineTimeMax
+        }
+    }
+
+    /// Whether a pipeline's next command could take an element that an earlier one has added for a blocked client. The
+    /// program then ends, so that this client is woken while the program commits, before the router sends the rest.
+    private func overtakesBlockedClient(_ command: ParsedCommand) -> Bool {
+        guard workspace.changedBytes > 0, let spec = LeaderCommands.find(command)?.spec,
+            spec.access == .takes || spec.access == .moves, spec.accepts(command.count)
+        else { return false }
+        return spec.keyPositions(of: command).contains {
+            workspace.hasChanged(command.bytes($0)) && host.isAwaited(command.bytes($0))
         }
     }
 

@@ -1,6 +1,7 @@
 // The replies of a program that exceed a frame. Their pieces hold each reply after its length in 4 bytes.
 
 import KVBase
+import PubSubCore
 import ShardCore
 import ValueCore
 
@@ -23,7 +24,7 @@ public struct ReplyTransfer: Equatable, Sendable {
     )? {
         let replyBytes = result.replies.reduce(0) { $0 + $1.count + 4 }
         let messageBytes = result.messages.reduce(0) {
-            $0 + $1.channel.count + $1.payload.count + 9
+            $0 + $1.channel.count + $1.message.count + 9
         }
         guard replyBytes > Limits.programWriteBytesMax,
             replyBytes + messageBytes > Limits.programBytesMax

@@ -20,7 +20,7 @@ public enum ScriptCommands {
         summary: "store a script in the selected database; returns its digest")
     public static let exists = subcommand(
         "exists", arity: -3, .nothing, syntax: "sha1 [sha1 ...]",
-        summary: "return 1 for each script that SCRIPT LOAD has stored, otherwise 0")
+        summary: "return 1 for each script that EVALSHA would find, otherwise 0")
     public static let flush = subcommand(
         "flush", arity: -2, .everywhere(.write), syntax: "[ASYNC|SYNC]",
         summary: "delete the stored scripts of the selected database")

@@ -1,6 +1,7 @@
 // Runs the scripts of one program, and checks each command that they call.
 
 import KVBase
+import PubSubCore
 import RESP
 import RedisCommands
 import SecurityCore
@@ -40,7 +41,7 @@ final class ScriptRunner {
     private lazy var evaluation = Evaluation(
         store: workspace, version: .two, largeHashes: program.largeHashes)
     private lazy var listing = KeyListing(host, workspace, permissions: permissions)
-    private var messages: [ProgramResult.Message] = []
+    private var messages: [Publication] = []
     /// The bytes of the messages that scripts have published since the last `takeMessages` or `discardMessages`.
     private(set) var messageBytes = 0
 
@@ -54,7 +55,7 @@ final class ScriptRunner {
         self.workspace = workspace
     }
 
-    func takeMessages() -> [ProgramResult.Message] {
+    func takeMessages() -> [Publication] {
         defer { discardMessages() }
         return messages
     }
@@ -239,9 +240,12 @@ final class ScriptRunner {
             guard channelPermissions?.cover(.write, on: command[1]) != false else {
                 return RESPWriter.encode { $0.missingPermissions(.write, on: command[1]) }
             }
-            messages.append(
-                ProgramResult.Message(
-                    channel: command.bytes(1), payload: command.bytes(2), isSharded: isSharded))
+            let message = Publication(
+                channel: command.bytes(1), message: command.bytes(2), isSharded: isSharded)
+            do { try HubRequest.publish(message).checkSizes() } catch {
+                return RESPWriter.encode(error)
+            }
+            messages.append(message)
             messageBytes += command.byteCount + 16
             // Fails the workspace before the messages take much memory.
             if messageBytes > Limits.programBytesMax { workspace.fail(.messagesTooLarge) }

@@ -102,6 +102,8 @@ final class Workspace: RecordStore {
         }
     }
 
+    func hasChanged(_ key: Bytes) -> Bool { entries[HashedBytes(key)]?.unit ?? 0 > 0 }
+
     func beginUnit() -> Savepoint {
         unit += 1
         earlierChangedBytes += usage.changedBytes
@@ -150,7 +152,7 @@ final class Workspace: RecordStore {
     // MARK: RecordStore
 
     var allowsLargeFields: Bool { host.allowsLargeFields }
-    var allowsConsumerGroups: Bool { host.allowsConsumerGroups }
+    var formatVersion: FormatVersion { host.formatVersion }
 
     func value(of key: Bytes) throws(DatabaseError) -> NewValue? {
         guard let value = try valueOrClaim(of: key) else { return nil }

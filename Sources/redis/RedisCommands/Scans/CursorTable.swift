@@ -23,12 +23,10 @@ public struct CursorTable: Sendable {
     private var byteCounts = FairShares<UserKey>()
     private var next: UInt64
 
-    /// `first` is the first cursor to assign, from 1 to 2^51 and so below the numbers of `ScanCursor`. It must be
-    /// random, so that a cursor of one router is unknown to the other routers instead of naming a wrong position there.
-    public init(first: UInt64) {
-        precondition((1...1 << 51).contains(first))
-        next = first
-    }
+    /// `seed` chooses the first cursor to assign, above the 32-bit cursors of collections and far below the numbers of
+    /// `ScanCursor`. It must be random, so that a cursor of one router is unknown to the other routers instead of
+    /// naming a wrong position there.
+    public init(seed: UInt64) { next = 1 << 32 + seed % (ScanCursor.numbers.lowerBound / 2) }
 
     /// Stores a position among the keys of `table`, and returns its new cursor, which is never zero.
     mutating func remember(_ position: Bytes, of table: Bytes, for user: UserKey = .default)

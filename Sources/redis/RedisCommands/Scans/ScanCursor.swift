@@ -3,8 +3,8 @@ import KVBase
 /// Encodes a position among sorted keys as a number that any router can decode. A key may have a mebibyte, so bytes
 /// that all keys at that position share are left out, and `ScanPage` restores them from an existing key.
 ///
-/// The number is below 2^53, since some clients store cursors as floating-point numbers. It is at least 2^52, which
-/// distinguishes it from the cursors of release 0.1, which counted from 1.
+/// The number has 14 digits, which is as many as Lua's `tostring` and `cjson` keep. Smaller numbers are the cursors of
+/// `CursorTable` and of collections.
 struct ScanCursor: Sendable {
     enum Step: Hashable, Sendable {
         case byte(UInt8)
@@ -12,7 +12,9 @@ struct ScanCursor: Sendable {
         case shared(Int)
     }
 
-    private static let mark: UInt64 = 1 << 52
+    static let numbers: Range<UInt64> = 10_000_000_000_000..<100_000_000_000_000
+    /// The cursors below format version 8, which are the only ones that every daemon understands then.
+    static let longNumbers: Range<UInt64> = 1 << 52..<1 << 53
 
     /// The three alphabets in which a key's bytes are encoded, one symbol per byte: digits, common text characters, and
     /// all bytes. The first is used after a digit and the second after other text; the third stays in use once needed.
@@ -33,9 +35,14 @@ struct ScanCursor: Sendable {
     private var digits: UInt64 = 0
     private var factor: UInt64 = 1
     private var alphabet = 1
+    private let range: Range<UInt64>
+
+    init(at version: FormatVersion) {
+        range = version >= .shortCursors ? Self.numbers : Self.longNumbers
+    }
 
     /// The cursor as it is sent to clients. It is never zero, which would mean the end of the scan.
-    var number: UInt64 { digits | Self.mark }
+    var number: UInt64 { range.lowerBound + digits }
 
     // MARK: Writing
 
@@ -65,7 +72,7 @@ struct ScanCursor: Sendable {
 
     private mutating func put(_ symbol: UInt64, radix: UInt64? = nil) -> Bool {
         let (value, overflow) = symbol.multipliedReportingOverflow(by: factor)
-        guard !overflow, value < Self.mark - digits else { return false }
+        guard !overflow, value < range.upperBound - number else { return false }
         digits += value
         let (next, isFull) = factor.multipliedReportingOverflow(
             by: radix ?? Self.radix(of: alphabet))
@@ -76,9 +83,13 @@ struct ScanCursor: Sendable {
     // MARK: Reading
 
     /// Decodes a client's cursor; nil if the number is not in this encoding.
-    static func steps(of number: UInt64) -> [Step]? {
-        guard number >= mark, number < 2 * mark else { return nil }
-        var rest = number - mark
+    static func steps(of number: UInt64, at version: FormatVersion) -> [Step]? {
+        // Below version 8, a short number may be from the `CursorTable` of an older router.
+        var range = ScanCursor(at: version).range
+        // A scan goes on through the change of version, unless its cursor may have been rounded to 14 digits.
+        if longNumbers.contains(number), !number.isMultiple(of: 100) { range = longNumbers }
+        guard range.contains(number) else { return nil }
+        var rest = number - range.lowerBound
         func take(_ radix: UInt64) -> Int {
             defer { rest /= radix }
             return Int(rest % radix)

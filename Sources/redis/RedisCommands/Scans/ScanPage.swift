@@ -27,6 +27,7 @@ public struct ScanPage: Sendable {
     private let count: Int
     private let user: UserKey
     private let steps: [ScanCursor.Step]
+    private let formatVersion: FormatVersion
 
     private var firstKeys: [Bytes: Bytes?] = [:]
     private var asked: Bytes?
@@ -48,16 +49,18 @@ public struct ScanPage: Sendable {
     /// Prepares a page of about `count` records; nil for an invalid cursor. Cursor 0 begins at `start`, if that is set.
     public init?(
         table: Bytes, cursor: UInt64, count: Int, from start: Bytes? = nil, cursors: CursorTable?,
-        user: UserKey = .default
+        user: UserKey = .default, formatVersion: FormatVersion = .highest
     ) {
         let position = cursors?.position(of: cursor, table: table, for: user)
         let isWithoutSteps = cursor == 0 || position != nil
-        guard let steps = isWithoutSteps ? [] : ScanCursor.steps(of: cursor) else { return nil }
+        guard let steps = isWithoutSteps ? [] : ScanCursor.steps(of: cursor, at: formatVersion)
+        else { return nil }
         self.position = cursor == 0 ? start : position
         self.table = table
         self.count = count
         self.user = user
         self.steps = steps
+        self.formatVersion = formatVersion
     }
 
     /// Returns the next query to run, or the finished page. If the page's end cannot be encoded as a cursor, it is
@@ -197,7 +200,7 @@ public struct ScanPage: Sendable {
     private func cursor(
         of target: Bytes, like model: [ScanCursor.Step]
     ) throws(Unknown) -> UInt64? {
-        var head = ScanCursor()
+        var head = ScanCursor(at: formatVersion)
         var start = 0
         while true {
             if let cursor = Self.cursor(head, target[start...]) { return cursor }

@@ -82,7 +82,7 @@ struct DividedCommand {
             case .page(let cursor, let options):
                 let page = ScanPage(
                     table: command.bytes(1), cursor: cursor, count: options.count,
-                    cursors: router.cursors, user: user)
+                    cursors: router.cursors, user: user, formatVersion: router.formatVersion)
                 guard let page else { throw .invalidCursor }
                 kind = .page(page, options, request.reply)
             case .sample(let count, let hasValues):

@@ -64,6 +64,13 @@ final class ProgramExecutor {
         lanes.main.endsWithRecordWrite(of: key)
     }
 
+    /// The programs in flight that can have messages to publish, by the slot to which their responses go.
+    var publishers: [UInt32: CommitMessages] {
+        ([lanes.main] + lanes.others).reduce(into: [:]) { found, lane in
+            if let (slot, messages) = lane.publisher { found[slot] = messages }
+        }
+    }
+
     var hasBlocked: Bool { lanes.main.blocked != nil }
 
     var isWaitingForWrite: Bool { lanes.main.blocked?.timeoutReply != nil }
@@ -127,7 +134,7 @@ final class ProgramExecutor {
         }
         guard isPrepared else { return }
         // The messages of a connection arrive in order, and after its earlier writes.
-        if !evaluator.isPlanning, lanes.mayOvertake(lane), mayPublish(queued, command) {
+        if !evaluator.isPlanning, lanes.mayOvertake(lane), queued.mayPublish {
             return pipeline.postpone(command, .waitingForEarlier)
         }
         guard
@@ -158,21 +165,6 @@ final class ProgramExecutor {
             layout: .shards(router.core.map.revision),
             key: command.key?.withUnsafeBytes { database.locate(key: $0).shard.rawValue },
             isExclusive: canBlock || command.needsRules || command.additionalKeyCount > 0)
-    }
-
-    /// Whether the command is a script whose source or arguments name PUBLISH or SPUBLISH.
-    private func mayPublish(_ queued: QueuedCommand, _ command: ParsedCommand) -> Bool {
-        guard let digest = queued.scriptDigest else { return false }
-        guard let source = router.scriptCache.source(of: digest, for: pipeline.connection.user)
-        else { return true }
-        let name = Bytes("publish".utf8)
-        return source.indices.dropLast(name.count - 1).contains { start in
-            // The bit turns ASCII letters into lower case.
-            name.indices.allSatisfy { source[start + $0] | 0x20 == name[$0] }
-        }
-            || (2..<command.count).contains {
-                command.argument($0, is: "PUBLISH") || command.argument($0, is: "SPUBLISH")
-            }
     }
 
     /// Returns true if a write to a hash may be queued now. Where hashes stay inline, a write that could overflow the
@@ -211,7 +203,9 @@ final class ProgramExecutor {
             guard pipeline.isMapConfirmed else { return tableWaiter.confirmMap(command) }
             return pipeline.reply { writer in
                 writer.array(count: command.count - 2)
-                for _ in 2..<command.count { writer.integer(0) }
+                for isCached in scripts.cachedScripts(among: command) {
+                    writer.integer(isCached ? 1 : 0)
+                }
             }
         }
         guard let definition = LeaderCommands.findIncludingRecords(command),

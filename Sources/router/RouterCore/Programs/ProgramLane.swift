@@ -62,6 +62,13 @@ final class ProgramLane {
     var isEmpty: Bool { queue.isEmpty }
     var hasProgramInFlight: Bool { sentCount != nil }
 
+    /// The program in flight, if it has a script that could publish, and the slot to which its response goes.
+    var publisher: (slot: UInt32, messages: CommitMessages)? {
+        let sent = queue.prefix(sentCount ?? 0)
+        guard sent.contains(where: \.isWritingScript) else { return nil }
+        return (sent.first!.slot, CommitMessages(hasScript: sent.contains(where: \.mayPublish)))
+    }
+
     /// Whether the first command has to wait until earlier commands of the connection are answered.
     var waitsForEarlier: Bool { !isEmpty && nextSlot == nil }
 
@@ -337,6 +344,7 @@ final class ProgramLane {
 
     /// Fails the commands in flight.
     private func fail(_ error: DatabaseError) {
+        publisher?.messages.programDidFail(error.code, of: connection.userName, router.hub)
         for _ in 0..<sentCount! { failFirst(error) }
         sentCount = nil
         programSender.forgetClaim()

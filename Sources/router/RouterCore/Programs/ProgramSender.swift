@@ -1,5 +1,6 @@
 import KVBase
 import LeaderCommands
+import PubSubCore
 import ShardCore
 
 /// Routes and sends programs, handles keys that turn out to be tables, and writes replies, for pipelines and EXEC
@@ -169,9 +170,7 @@ final class ProgramSender {
             router.recordLargeHash(hash.key, isNew: hash.isNew, of: connection)
         }
         for message in result.messages {
-            router.publish(
-                message.payload, to: message.channel, isSharded: message.isSharded, from: connection
-            )
+            router.publish(message, from: connection, isCommitted: true)
         }
     }
 
@@ -203,7 +202,7 @@ final class ProgramSender {
         guard pipeline.admitsValue(of: reply.count) || command.isWrite else {
             return finish(command, .outputBufferFull)
         }
-        pipeline.finish(command.slot, with: reply, about: command.subject)
+        pipeline.finish(command.slot, with: command.completing(reply), about: command.subject)
     }
 
     func finish(_ command: QueuedCommand, _ error: DatabaseError) {

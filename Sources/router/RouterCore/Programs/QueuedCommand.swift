@@ -27,6 +27,8 @@ struct QueuedCommand {
     let lookup: Bytes?
     /// The digest of the script in hexadecimal, for EVAL and EVALSHA.
     var scriptDigest: Bytes?
+    /// For each digest of SCRIPT EXISTS, whether the router had the script when the command was queued.
+    var cachedScripts: [Bool] = []
     /// The reason to refuse the command, if its user has lost a permission for it since it was queued; otherwise nil.
     var denial: Denial?
     private(set) var encoded: Bytes = []
@@ -82,6 +84,42 @@ struct QueuedCommand {
         // The name of the command also loses the letters SHA, and that of EVALSHA_RO a digit of its length.
         return argumentBytes(script.source.count) - argumentBytes(script.digest.count)
             - (isWrite ? 3 : 4)
+    }
+
+    /// Whether the command is a script that may write, and whose source or arguments name PUBLISH or SPUBLISH.
+    var mayPublish: Bool {
+        guard isWritingScript else { return false }
+        let name = Bytes("publish".utf8)
+        var (whole, isNamed) = (Bytes(), false)
+        encode(into: &whole)
+        CommandReader.read(whole) { command in
+            let source = script?.source ?? command.bytes(1)
+            isNamed =
+                source.indices.dropLast(name.count - 1).contains { start in
+                    // The bit turns ASCII letters into lower case.
+                    name.indices.allSatisfy { source[start + $0] | 0x20 == name[$0] }
+                }
+                || (2..<command.count).contains {
+                    command.argument($0, is: "PUBLISH") || command.argument($0, is: "SPUBLISH")
+                }
+        }
+        return isNamed
+    }
+
+    var isWritingScript: Bool { isWrite && scriptDigest != nil }
+
+    /// Returns the reply for the client. A leader knows only the stored scripts, so its reply to SCRIPT EXISTS gains
+    /// the cached ones.
+    func completing(_ reply: Bytes) -> Bytes {
+        guard !cachedScripts.isEmpty, let stored = try? RESPReply(parsing: reply).elements else {
+            return reply
+        }
+        var writer = RESPWriter(version: .two)
+        writer.array(count: stored.count)
+        for (found, isCached) in zip(stored, cachedScripts) {
+            writer.integer(isCached || found == .integer(1) ? 1 : 0)
+        }
+        return writer.take()
     }
 
     mutating func replace(with arguments: [Bytes]) {

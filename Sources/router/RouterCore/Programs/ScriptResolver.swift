@@ -82,13 +82,22 @@ final class ScriptResolver {
                 return false
             }
         case .scriptFlush: router.scriptCache = ScriptCache()
-        case .scriptExists: break
+        case .scriptExists: queued.cachedScripts = cachedScripts(among: command)
         }
         // The stored scripts have a slot of their own.
         if transaction.isPlanning, keyspace.isSharded {
             throw .refusedInTransaction(id.spec)
         }
         return true
+    }
+
+    /// Returns for each digest of SCRIPT EXISTS whether the router's cache has the script.
+    func cachedScripts(among command: ParsedCommand) -> [Bool] {
+        (2..<command.count).map { position in
+            ScriptCommands.digest(command[position]).flatMap {
+                router.scriptCache.source(of: $0, for: connection.user)
+            } != nil
+        }
     }
 
     private var sharesScripts: Bool { router.formatVersion >= .sharedScripts }

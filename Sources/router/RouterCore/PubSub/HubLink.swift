@@ -1,5 +1,6 @@
 import KVBase
 import PubSubCore
+import RedisCommands
 import ShardCore
 
 /// A router's link to the pub/sub hub, the node that relays messages between routers. The hub is the leader of the
@@ -8,6 +9,8 @@ import ShardCore
 final class HubLink {
     /// The pause between attempts to create `_keys`.
     private static let creationDelay = Nanoseconds.milliseconds(20)
+    /// The most channels with a queued loss report. Further losses are reported for all channels.
+    private static let lostChannelsMax = 256
 
     private unowned let router: Router
     private let memberID: MemberID
@@ -21,6 +24,8 @@ final class HubLink {
     /// The requests that were rejected on submission, with their errors. `settle` calls their completion handlers at
     /// the end of the turn.
     private var rejected: [(call: HubCall, error: DatabaseError)] = []
+    /// The channels of the loss reports that are in `queue`, as messages without content; nil stands for all channels.
+    private var queuedLosses: Set<Publication?> = []
     private var isCreatingTable = false
     private var createAt = Instant.origin
     /// When the last call that timed out was submitted, and when it timed out; nil once the hub has responded again.
@@ -60,8 +65,8 @@ final class HubLink {
     // MARK: Requests
 
     /// Queues a request for the hub. `completion` never runs during this call. If `pipeline` closes, `completion` may
-    /// never run, unless the request is a publication. `isCommitted` means that the client does not wait for the
-    /// result.
+    /// never run, unless the request is a publication. `isCommitted` means that the request publishes a message of a
+    /// script or transaction that has committed.
     func submit(
         _ request: HubRequest, of pipeline: Pipeline?, user: String, isCommitted: Bool = false,
         completion: @escaping (HubResult) -> Void
@@ -75,6 +80,35 @@ final class HubLink {
         } catch {
             rejected.append((call, error))
         }
+    }
+
+    /// Has the hub close the subscribers that may have missed `message`, or all subscribers for nil. The report is
+    /// repeated until a hub confirms it, or the router stops.
+    func reportLoss(of message: Publication?, user: String) {
+        guard router.formatVersion >= .lossReports else { return }
+        var channel = message?.withoutContent
+        // Nobody can subscribe to a channel whose name is too long.
+        guard channel?.channel.count ?? 0 <= PubSubLimits.nameBytesMax else { return }
+        if queuedLosses.count >= Self.lostChannelsMax, !queuedLosses.contains(channel) {
+            channel = nil
+        }
+        guard queuedLosses.insert(channel).inserted else { return }
+        let call = HubCall(
+            .reportLoss(channel), of: nil, user: user, isCommitted: true, now: now,
+            timeout: requestDeadline
+        ) { [unowned self, channel] result in
+            guard case .failure = result, router.shutdown == .none else { return }
+            reportLoss(of: channel, user: user)
+        }
+        queue.appendBeyondLimit(call)
+    }
+
+    /// Returns `calls`, which have left the queue, so that a later loss on the same channel is reported anew.
+    private func dequeued(_ calls: [HubCall]) -> [HubCall] {
+        for call in calls {
+            if case .reportLoss(let channel) = call.request { queuedLosses.remove(channel) }
+        }
+        return calls
     }
 
     /// Ends the client's subscriptions at the hub, before any later request of this router.
@@ -104,7 +138,7 @@ final class HubLink {
             }
         }
         guard queue.nextDeadline <= now else { return }
-        for call in queue.takeExpired(at: now) {
+        for call in dequeued(queue.takeExpired(at: now)) {
             timeout = (call.submitted, now)
             call.completion(.failure(Self.timedOut))
             // The client keeps its subscriptions, but the hub may have stopped sending their messages.
@@ -148,7 +182,7 @@ final class HubLink {
 
     private func takeRequests(withPublications: Bool) -> [HubRequest] {
         guard !queue.isEmpty else { return [] }
-        inFlight = queue.takeBatch(withPublications: withPublications)
+        inFlight = dequeued(queue.takeBatch(withPublications: withPublications))
         return inFlight.map(\.request)
     }
 

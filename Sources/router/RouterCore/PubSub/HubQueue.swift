@@ -11,8 +11,8 @@ final class HubCall {
     /// The user whose share of `HubQueue` the request counts against. Nil below format version 7, where all users count
     /// as one.
     let user: String?
-    /// Whether the request publishes a message from a script or transaction that has committed, so that no client waits
-    /// for the result.
+    /// Whether the request publishes a message from a script or transaction that has committed, or reports the loss of
+    /// one.
     let isCommitted: Bool
     let submitted: Instant
     /// The call fails if it is still unsent at this time.
@@ -35,12 +35,12 @@ final class HubCall {
         weight = request.byteCount + Self.overheadBytes
     }
 
-    var isPublication: Bool { if case .publish = request { true } else { false } }
+    var isPublication: Bool { request.isPublication }
 
     var changesSubscriptions: Bool {
         switch request {
         case .subscribe, .unsubscribe: true
-        case .publish, .listNames, .countSubscribers, .countPatterns: false
+        case .publish, .reportLoss, .listNames, .countSubscribers, .countPatterns: false
         }
     }
 
@@ -78,9 +78,14 @@ struct HubQueue {
             lanes.reduce(call.weight, { $0 + $1.calls.weight }) <= Self.weightMax
                 || shares.admits(call.weight, for: call.user ?? "", limit: Self.weightMax)
         else { return false }
+        appendBeyondLimit(call)
+        return true
+    }
+
+    /// Queues a call even if the queue is full. The caller must bound the number of such calls.
+    mutating func appendBeyondLimit(_ call: HubCall) {
         let index = lane(of: call.user)
         lanes[index].calls.append(call)
-        return true
     }
 
     /// Returns calls of the last batch to the front of the queue, so that they are sent again.

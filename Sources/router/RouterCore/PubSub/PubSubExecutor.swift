@@ -83,13 +83,13 @@ final class PubSubExecutor {
             return pipeline.reply(late)
         }
         publish(
-            command.bytes(2), to: command.bytes(1), isSharded: isSharded,
-            slot: pipeline.openSlot(isSharded ? .shardPublish : .publish))
+            Publication(channel: command.bytes(1), message: command.bytes(2), isSharded: isSharded),
+            slot: pipeline.openSlot(isSharded ? .shardPublish : .publish), isCommitted: false)
     }
 
-    func publish(_ message: Bytes, to channel: Bytes, isSharded: Bool, slot: UInt32) {
+    func publish(_ message: Publication, slot: UInt32, isCommitted: Bool) {
         let destination = pipeline.destination(slot, 0)
-        router.publish(message, to: channel, isSharded: isSharded, from: connection) {
+        router.publish(message, from: connection, isCommitted: isCommitted) {
             [weak self] result in
             guard let self, pipeline.isWaiting(for: destination) else { return }
             switch result {

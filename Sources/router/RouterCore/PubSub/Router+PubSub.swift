@@ -10,10 +10,13 @@ struct PendingPublications {
     private var user = ""
     private var count = 0
 
-    /// Counts a new pending message, and returns the user under whom it must be queued: `current`, unless earlier
-    /// messages are still pending under another user.
+    /// Returns the user under whom the next message must be queued: `current`, unless earlier messages are still
+    /// pending under another user.
+    func nextUser(as current: String) -> String { count == 0 ? current : user }
+
+    /// Counts a new pending message, and returns its `nextUser`.
     mutating func begin(as current: String) -> String {
-        if count == 0 { user = current }
+        user = nextUser(as: current)
         count += 1
         return user
     }
@@ -24,19 +27,32 @@ struct PendingPublications {
 extension Router {
     /// Publishes a message through the hub, without checking permissions. A connection's messages are published in the
     /// order of the calls. `then` gets the number of receivers in the cluster, or the error. It runs exactly once, and
-    /// never during this call. If `then` is nil, as for a message from a script, failures go unreported.
+    /// never during this call. `isCommitted` means that the message announces a write that has committed, so its
+    /// subscribers are closed if it may be lost.
     func publish(
-        _ message: Bytes, to channel: Bytes, isSharded: Bool, from connection: Connection,
+        _ message: Publication, from connection: Connection, isCommitted: Bool,
         then: ((Result<Int, DatabaseError>) -> Void)? = nil
     ) {
-        let publication = Publication(channel: channel, message: message, isSharded: isSharded)
         let user = connection.publications.begin(as: connection.userName)
-        hub.submit(.publish(publication), of: nil, user: user, isCommitted: then == nil) {
-            [unowned self] result in
+        publish(message, as: user, isCommitted: isCommitted) { result in
             connection.publications.end()
-            if case .failure(let error) = result { return then?(.failure(error)) ?? () }
+            then?(result)
+        }
+    }
+
+    /// Publishes a message after those that are already queued under `user`.
+    func publish(
+        _ message: Publication, as user: String, isCommitted: Bool,
+        then: @escaping (Result<Int, DatabaseError>) -> Void = { _ in }
+    ) {
+        hub.submit(.publish(message), of: nil, user: user, isCommitted: isCommitted) {
+            [unowned self] result in
+            if case .failure(let error) = result {
+                if isCommitted { hub.reportLoss(of: message, user: user) }
+                return then(.failure(error))
+            }
             statistics.publishedMessages += 1
-            then?(.success(Int(result.counts.first ?? 0)))
+            then(.success(Int(result.counts.first ?? 0)))
         }
     }
 

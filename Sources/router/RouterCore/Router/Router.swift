@@ -56,6 +56,7 @@ public final class Router {
 
     private(set) lazy var hub = HubLink(router: self, memberID: name)
     private(set) lazy var subscribers = Subscribers(router: self)
+    private lazy var orphans = OrphanedPrograms(router: self)
     private(set) lazy var keyCounter = KeyCounter(router: self)
 
     let waits = WaitRegistry()
@@ -112,8 +113,8 @@ public final class Router {
         quorum.setZone(settings.zone)
         generator = SeededRandom(seed: seed)
         name = max(1, generator.next())
-        cursors = CursorTable(first: 1 + generator.below(1 << 51))
         memory.router = self
+        cursors = CursorTable(seed: generator.next())
     }
 
     /// Updates `now` from the host's clock. Call this once per event.
@@ -214,7 +215,7 @@ public final class Router {
             tick()
             statistics.abandonedRequests += session.requestsWaiting(over: Self.clientTimeoutMin)
         }
-        core.closeClient(session.pipeline.client)
+        if !orphans.adopt(session) { core.closeClient(session.pipeline.client) }
         outgoing.removeAll(of: session.pipeline.client)
         kills.removeAll(of: session.pipeline.client)
         waits.cancel(session.pipeline.client, core.map)
@@ -384,7 +385,8 @@ public final class Router {
         if let session = clients[destination.client] {
             session.responses.receiveFromNode(destination, response)
         } else {
-            // It ignores the response if an earlier one has ended the client.
+            // Each ignores the responses for other clients, and for those that an earlier response has ended.
+            orphans.receive(destination, response)
             keyCounter.receive(destination, response)
         }
     }
@@ -509,6 +511,7 @@ public final class Router {
             clients.resume()
         } while !effects.isEmpty || !quorumEffects.isSettled || clients.hasResumable
             || hub.hasRejected || fullWindows.nextWake(now: now) <= now
+        orphans.closeFinished()
         if clients.hasUnflushed || core.hasUnsent { statistics.busyTurns += 1 }
         core.flush { node, body in host.send(body, to: node) }
         waits.flush { host.send($0, to: $1) }
@@ -541,7 +544,8 @@ public final class Router {
             if let session = clients[failure.destination.client] {
                 session.responses.receive(failure.destination, failure.error)
             } else {
-                // It ignores the failure of a client that has left since.
+                // Each ignores the failures of other clients, and of those that have left since.
+                orphans.receive(failure.destination, failure.error.code)
                 keyCounter.receive(failure.destination, failure.error)
             }
         }

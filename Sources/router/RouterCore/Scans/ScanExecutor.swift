@@ -102,7 +102,8 @@ final class ScanExecutor {
                 var page = ScanPage(
                     table: table ?? [], cursor: cursor,
                     count: max(options.count, pageSizeMin(name)), from: table == nil ? prefix : nil,
-                    cursors: router.cursors, user: pipeline.connection.user)
+                    cursors: router.cursors, user: pipeline.connection.user,
+                    formatVersion: router.formatVersion)
             else { throw .invalidCursor }
             guard case .ask(let first) = page.next(&router.cursors) else {
                 preconditionFailure("internal error: a new scan page has nothing to request")

@@ -196,11 +196,7 @@ public final class ClientSession {
         case .oversized(let command):
             transaction.refuse()
             pipeline.recorder.begin(nil)
-            pipeline.reply(
-                DatabaseError(
-                    .tooLarge,
-                    "argument \(command.argumentIndex) has \(command.argumentBytes) bytes; keys"
-                        + " and values can have at most \(Limits.valueBytesMax) bytes"))
+            pipeline.reply(command.error)
         }
         return pipeline.endCommand()
     }

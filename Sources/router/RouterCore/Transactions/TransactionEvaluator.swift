@@ -1,5 +1,6 @@
 import KVBase
 import LeaderCommands
+import PubSubCore
 import RESP
 import RedisCommands
 import ShardCore
@@ -28,7 +29,9 @@ final class TransactionEvaluator {
         var tableNames: Set<Bytes> = []
         /// The messages of PUBLISH commands. They are sent after the commit, so that receivers see the transaction's
         /// writes.
-        var messages: [(slot: UInt32, channel: Bytes, payload: Bytes, isSharded: Bool)] = []
+        var messages = CommitMessages()
+        /// The reply slot of each of `messages.queued`.
+        var messageSlots: [UInt32] = []
         /// The shards of the keys. Empty if the need is `required`, since a script may use any key of its one shard.
         var shards = TransactionShards()
         /// The estimated bytes that the commands write to each hash that could become a table.
@@ -39,6 +42,8 @@ final class TransactionEvaluator {
         var plan: TransactionPlan?
 
         var slots: [UInt32] { commands.map(\.slot) + [slot] }
+        /// The slot to which the program's response goes.
+        var responseSlot: UInt32 { plan == nil ? commands.first?.slot ?? slot : slot }
     }
 
     private static let commandsTooLarge = DatabaseError(
@@ -83,6 +88,14 @@ final class TransactionEvaluator {
         destination.part == ProgramSender.part && pending?.stage == .sent
     }
 
+    /// The transaction in flight, if it could publish, by the slot to which its response goes.
+    var publishers: [UInt32: CommitMessages] {
+        guard let pending, pending.stage == .sent,
+            !pending.messageSlots.isEmpty || pending.commands.contains(where: \.isWritingScript)
+        else { return [:] }
+        return [pending.responseSlot: pending.messages]
+    }
+
     /// Forgets the transaction. Call when all slots are dropped.
     func reset() { pending = nil }
 
@@ -109,6 +122,7 @@ final class TransactionEvaluator {
                 time: time, counter: UInt32(truncatingIfNeeded: counter), node: .none)
         }
         pending!.batch.append(queued)
+        if !pending!.messages.hasScript { pending!.messages.hasScript = queued.mayPublish }
         queued.dropEncoding()
         pending!.commands.append(queued)
         pending!.tableNames.formUnion(keyspace.tableNames(in: command, id))
@@ -132,8 +146,11 @@ final class TransactionEvaluator {
 
     func publish(_ command: ParsedCommand, _ id: CommandID) {
         let slot = pipeline.openSlot(id)
-        pending!.messages.append(
-            (slot, command.bytes(1), command.bytes(2), id == .shardPublish))
+        pending!.messageSlots.append(slot)
+        pending!.messages.queued.append(
+            Publication(
+                channel: command.bytes(1), message: command.bytes(2), isSharded: id == .shardPublish
+            ))
     }
 
     /// Forgets the cached results of script lookups. Call when a transaction that was planned over several turns has no
@@ -143,6 +160,7 @@ final class TransactionEvaluator {
     func endPlanning(_ plan: TransactionPlan) {
         if plan.route != nil || pending!.shards.uses.count > 1 || pending!.placeholder != nil {
             pending!.plan = plan
+            pending!.messages.isInPlan = true
         }
         sendSoon()
     }
@@ -190,14 +208,13 @@ final class TransactionEvaluator {
         }
         if batch.needsAllReplicas { route.acks = .all }
         guard var plan = pending.plan else {
-            let slot = pending.commands.first?.slot ?? pending.slot
             return try programSender.submit(
                 program, pieces: batch.pieces.isEmpty ? nil : batch.pieces,
                 isLogged: batch.isLogged || !program.watched.isEmpty, to: route,
-                pipeline.destination(slot, ProgramSender.part))
+                pipeline.destination(pending.responseSlot, ProgramSender.part))
         }
         guard batch.pieces.isEmpty else { throw Self.commandsTooLarge }
-        let destination = pipeline.destination(pending.slot, ProgramSender.part)
+        let destination = pipeline.destination(pending.responseSlot, ProgramSender.part)
         let (encoded, unchargedBytes) = try programSender.encode(program)
         let hasOwnLimit = router.formatVersion >= .hashPrograms && plan.obstacle == nil
         if hasOwnLimit { plan.bytesMax = Limits.programBytesMax }
@@ -265,6 +282,7 @@ final class TransactionEvaluator {
             case .blocked: throw ProgramSender.invalidReplyCount
             }
         } catch {
+            pending?.messages.programDidFail(error.code, of: connection.userName, router.hub)
             pipeline.abortTransaction(error)
         }
     }
@@ -294,10 +312,8 @@ final class TransactionEvaluator {
         reset()
         programSender.forgetClaim()
         plans.commit(responses, to: receiver)
-        for message in pending.messages {
-            pubSub.publish(
-                message.payload, to: message.channel, isSharded: message.isSharded,
-                slot: message.slot)
+        for (message, slot) in zip(pending.messages.queued, pending.messageSlots) {
+            pubSub.publish(message, slot: slot, isCommitted: true)
         }
         programSender.didCommit(result)
         finish(pending.commands, with: result.replies, from: 0, isLarge: isLarge)

@@ -92,6 +92,11 @@ enum Streams: CollectionType {
         }
     }
 
+    /// Whether the key is a stream with a consumer group.
+    static func hasGroup(_ key: Key, in store: Store) -> Bool {
+        store[key].type == name && State(store[key].items).undelivered != nil
+    }
+
     private static func id(_ number: Int) -> String { "1-\(number)" }
 
     private static func add(_ key: Key, _ value: String) -> Command {
@@ -140,18 +145,13 @@ enum Streams: CollectionType {
         let options = ["COUNT", "\(count)"] + (waiting.map { ["BLOCK", "\($0)"] } ?? [])
         let words =
             ["XREADGROUP", "GROUP", group, consumer] + options + ["STREAMS", key.name, ">"]
-        let command = change(words, key) { state, _ in
+        return change(words, key) { state, _ in
             guard let first = state.undelivered else { return noGroup }
             let numbers = state.entries.keys.filter { $0 >= first }.sorted().prefix(count)
             guard let last = numbers.last else { return .null }
             for number in numbers { state.pending[number] = consumer }
             state.undelivered = last + 1
             return .array([.array([.bulk(key.name), state.reply(numbers)])])
-        }
-        let unblocked = Reply.error(code: "UNBLOCKED")
-        return command.with(\.model) { store, observed in
-            let wasDeleted = waiting != nil && observed == unblocked && store[key].type != name
-            return wasDeleted ? unblocked : command.model(&store, observed)
         }
     }
 
@@ -194,12 +194,7 @@ enum Streams: CollectionType {
             var state = State(store[key].items)
             let before = state.items
             let reply = body(&state, store[key].exists)
-            if state.items != before {
-                store.write(key, type: name, state.items, .unchanged)
-            } else if state.undelivered != nil {
-                // The model lacks times, delivery counts and idle consumers, whose changes abort transactions too.
-                store.allowConflict(on: key)
-            }
+            if state.items != before { store.write(key, type: name, state.items, .unchanged) }
             return reply
         }.requiring(type: name)
     }

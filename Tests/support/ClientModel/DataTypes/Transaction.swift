@@ -33,10 +33,12 @@ final class Transaction {
                 if hasWatchFailed {
                     observed == .null || watched.contains(where: body.keys.contains)
                 } else {
-                    // Watching a missing key can cause a spurious conflict.
+                    // Watching a missing key can cause a spurious conflict. The model lacks the times of a stream's
+                    // consumers, which a blocked read changes long before it takes effect.
                     watched.contains {
                         store[$0].watchers & (1 << client) == 0
                             || (observed == .null && !store[$0].exists)
+                            || (observed == .null && Streams.hasGroup($0, in: store))
                             || (observed == .null
                                 && store[$0].doubtfulWatchers & (1 << client) != 0)
                     }

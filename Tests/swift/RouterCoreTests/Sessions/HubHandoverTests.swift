@@ -104,8 +104,8 @@ extension TestHost {
         let (listener, publisher) = (subscriber(at: host), host.connect())
         (host.isHolding, host.hubs.leader) = (true, nil)
         host.router.publish(
-            [], to: Bytes("a".utf8), isSharded: false, from: publisher.session!.connection,
-            then: isFromScript ? nil : { _ in })
+            Publication(channel: Bytes("a".utf8), message: [], isSharded: false),
+            from: publisher.session!.connection, isCommitted: isFromScript)
         host.run()
         host.hubs.disconnect(host.router, from: NodeID(1))
         host.isHolding = false

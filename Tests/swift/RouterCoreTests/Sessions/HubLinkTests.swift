@@ -116,7 +116,10 @@ import Testing
         let connection = host.connect().session!.connection
         var codes: [ErrorCode] = []
         for _ in 0..<HubQueue.weightMax / message.count {
-            host.router.publish(message, to: [], isSharded: false, from: connection) {
+            host.router.publish(
+                Publication(channel: [], message: message, isSharded: false), from: connection,
+                isCommitted: false
+            ) {
                 if case .failure(let error) = $0 { codes.append(error.code) }
             }
         }

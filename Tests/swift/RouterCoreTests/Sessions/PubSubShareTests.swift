@@ -52,7 +52,10 @@ import Testing
         func publish(from client: TestClient, count: Int) {
             let connection = client.session!.connection
             for _ in 0..<count {
-                host.router.publish(message, to: [], isSharded: false, from: connection) {
+                host.router.publish(
+                    Publication(channel: [], message: message, isSharded: false), from: connection,
+                    isCommitted: false
+                ) {
                     results.append(
                         "\(connection.userName) \((try? $0.get()) == nil ? "failed" : "done")")
                 }
@@ -100,7 +103,8 @@ import Testing
         for number in 0..<40 {
             host.hubs.backlog = min(number, 34) << 20
             host.router.publish(
-                message, to: Bytes("b".utf8), isSharded: false, from: publisher.session!.connection
+                Publication(channel: Bytes("b".utf8), message: message, isSharded: false),
+                from: publisher.session!.connection, isCommitted: false
             ) {
                 counts.append(try? $0.get())
             }

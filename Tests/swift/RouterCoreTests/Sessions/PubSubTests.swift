@@ -121,8 +121,9 @@ import Testing
         var results: [Result<Int, DatabaseError>] = []
         for size in [PubSubLimits.nameBytesMax + 1, 1] {
             first.router.publish(
-                [], to: Bytes(repeating: 0, count: size), isSharded: false,
-                from: client.session!.connection
+                Publication(
+                    channel: Bytes(repeating: 0, count: size), message: [], isSharded: false),
+                from: client.session!.connection, isCommitted: false
             ) {
                 results.append($0)
             }

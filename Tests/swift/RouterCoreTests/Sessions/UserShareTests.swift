@@ -141,7 +141,7 @@ extension TestHost {
 
     @Test(arguments: [(70_000, 1), (70, 1 << 20)])
     func cursorsOfOneUserDoNotEvictThoseOfAnother(count: Int, byteCount: Int) {
-        var cursors = CursorTable(first: 1)
+        var cursors = CursorTable(seed: 1)
         let (position, greedy) = (Bytes(repeating: 1, count: byteCount), UserKey("greedy"))
         let kept = cursors.remember([1], of: [2], for: UserKey("shop"))
         for _ in 0..<count { _ = cursors.remember(position, of: [2], for: greedy) }
