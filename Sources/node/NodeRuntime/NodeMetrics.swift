@@ -14,6 +14,8 @@ struct NodeMetrics: Sendable {
     let gets: Counter
     let lists: Counter
     let expiredRecords: Counter
+    let sweptPages: Counter
+    let deadCollections: Gauge
     let longPrograms: Counter
     let abortedPrograms: Counter
     let proposalsCommitted: Counter
@@ -100,6 +102,11 @@ struct NodeMetrics: Sendable {
         expiredRecords = registry.counter(
             "kvnode_expired_records_total",
             "Deletions logged for records whose TTL had expired.")
+        sweptPages = registry.counter(
+            "kvnode_swept_pages_total", "Deletions logged for pages of removed collections.")
+        deadCollections = registry.gauge(
+            "kvnode_page_sweep_backlog",
+            "Removed collections whose pages await deletion, in the shards that this node leads.")
         longPrograms = registry.counter(
             "kvnode_long_programs_total",
             "Evaluations of commands, scripts and transactions on a worker thread.")

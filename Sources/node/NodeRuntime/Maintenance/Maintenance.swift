@@ -7,7 +7,7 @@ final class Maintenance {
     let keySizes: KeySizeReporter
     let digests: ShardDigests
     let scrubs: ScrubScheduler
-    private let pages: PageSweep
+    let pages: PageSweep
     private let disks: [Disk]
 
     init(_ context: NodeContext, replicas: any ReplicaLookup, disks: [Disk]) {
@@ -26,6 +26,6 @@ final class Maintenance {
     func scanShards() {
         sizes.tick(disks: disks)
         keySizes.step()
-        pages.step()
+        pages.tick()
     }
 }

@@ -1,115 +1,228 @@
 // Deletes the pages of collections that were deleted, overwritten or have expired.
 //
-// Those commands change only the record of the key. The leader visits each collection's first page, which names its key,
-// and logs the deletion of the pages if that key no longer refers to them. Nothing can refer to them again.
+// Those commands change only the record of the key, and the leader's store queues the collection (`PageBacklog`). The
+// sweep reads the collection's first page, which names its key, and logs the deletion of the pages if that key no longer
+// refers to them. Nothing can refer to them again.
 
-import CollectionCore
 import EventLoop
 import KVBase
+import Metrics
 import NodeCore
 import ReplicationCore
 import ShardCore
-import StorageAPI
-import ValueCore
 
-/// Finds collection pages that no key refers to any more, and logs their deletion. It visits in turn the Redis database
-/// shards that this node leads.
+/// Works off the page backlogs of the Redis database shards that this node leads. The shards take turns.
 final class PageSweep {
+    private struct Turn: Hashable {
+        let group: GroupID
+        let shard: ShardID
+    }
+
+    /// The most deletions in one turn of a shard, which fill a log entry.
+    private static let turnDeletionsMax = RequestQueue.entryOperationsMax
+
     private let context: NodeContext
     private let replicas: any ReplicaLookup
-    private var progress = PageSweepProgress()
-    private var isScheduled = false
+    /// The shards whose backlogs have work, in the order of their turns.
+    private var turns: ArraySlice<Turn> = []
+    private var busy: Set<Turn> = []
+    /// When the next step is due. The timer of a step that was brought forward does nothing.
+    private var nextStep = Instant.distantFuture
+    private var lastStepEnd = Instant.origin
 
     init(_ context: NodeContext, replicas: any ReplicaLookup) {
         (self.context, self.replicas) = (context, replicas)
     }
 
-    func step() {
-        guard !isScheduled, context.formatVersion >= .programs else { return }
-        progress.beginStep(at: context.now)
-        for (replica, owned) in shards() {
-            guard let start = progress.enter(owned.shard.id) else { continue }
-            do throws(DatabaseError) {
-                guard try sweep(owned, of: replica, from: start) else { return scheduleIfBusy() }
-            } catch {
-                if error.fault != nil { replica.disk.report(error) }
+    /// Gives a backlog to each shard that is led here and may have pages, and discards the others. Call it every second.
+    func tick() {
+        guard context.formatVersion >= .programs else { return }
+        let tables = Set(
+            context.cluster.map.tables.elements.filter { $0.database != nil }.map(\.id))
+        var count = 0
+        for replica in replicas.all where replica.isRaftGroup {
+            let store = replica.store
+            let former = exchange(&store.pageBacklogs, with: PageBacklogs())
+            guard replica.isLeader, !replica.isFailed, !replica.isInstallingSnapshot else {
+                continue
             }
+            let term = replica.core.term
+            var backlogs: [PageBacklog] = []
+            for owned in store.state.shards.elements
+            where tables.contains(owned.shard.table) && owned.phase == .owned && owned.hasWholeSlots
+            {
+                var backlog =
+                    former[owned.shard.id]
+                    ?? PageBacklog(owned, in: store.id, term: term)
+                backlog.update(owned, in: store.id, term: term)
+                count += backlog.count
+                backlogs.append(backlog)
+            }
+            store.pageBacklogs = PageBacklogs(backlogs)
+            didApply(at: replica)
         }
-        progress.endRound()
-        scheduleIfBusy()
+        context.metrics.deadCollections.set(Int64(count))
     }
 
-    private func scheduleIfBusy() {
-        guard let delay = progress.delayOfNextStep else { return }
-        isScheduled = true
+    /// Schedules a step if the replica's backlogs have work. Call it after each batch that a leader applies.
+    func didApply(at replica: any HostedReplica) {
+        var hasDebt = false
+        for shard in replica.store.pageBacklogs.unfinished.sorted() {
+            let turn = Turn(group: replica.group, shard: shard)
+            if busy.insert(turn).inserted { turns.append(turn) }
+            hasDebt = hasDebt || replica.store.pageBacklogs[shard]?.debt != 0
+        }
+        scheduleStep(isHurried: hasDebt)
+    }
+
+    private func scheduleStep(isHurried: Bool) {
+        guard !turns.isEmpty else { return }
+        let delay = isHurried ? PageSweepStep.hurriedInterval : PageSweepStep.interval
+        let due = context.now + delay
+        guard due < nextStep else { return }
+        nextStep = due
         context.loop.schedule(after: delay) { [weak self] in
-            self?.isScheduled = false
-            self?.step()
+            if self?.nextStep == due { self?.step() }
         }
     }
 
-    private func shards() -> [(any HostedReplica, OwnedShard)] {
-        let tables = context.cluster.map.tables.elements.filter { $0.database != nil }.map(\.id)
-        guard !tables.isEmpty else { return [] }
-        return replicas.all
-            .filter {
-                $0.isRaftGroup && $0.core.canPropose && !$0.isFailed && !$0.isInstallingSnapshot
+    private func step() {
+        nextStep = .distantFuture
+        var step = PageSweepStep(debt: payableDebt, previousEnd: lastStepEnd, now: context.now)
+        /// The shards that can do nothing more in this step.
+        var resting: [Turn] = []
+        while !step.isOver(at: context.now), let turn = turns.popFirst() {
+            guard let replica = replicas.replica(of: turn.group),
+                replica.store.pageBacklogs[turn.shard]?.isDone == false
+            else {
+                busy.remove(turn)
+                continue
             }
-            .flatMap { replica in
-                replica.store.state.shards.elements
-                    .filter {
-                        tables.contains($0.shard.table) && $0.phase == .owned && $0.hasWholeSlots
-                            && !$0.isLocked
-                    }
-                    .map { (replica, $0) }
+            if let owned = sweepable(turn.shard, of: replica), work(in: owned, of: replica, &step) {
+                turns.append(turn)
+            } else {
+                resting.append(turn)
             }
-            .sorted { $0.1.shard.id < $1.1.shard.id }
+        }
+        turns += resting
+        lastStepEnd = context.now
+        scheduleStep(isHurried: step.isOver(at: lastStepEnd) && payableDebt > 0)
     }
 
-    /// Sweeps the shard from the routed key `start`. Returns false if the step's budget ends before the shard does.
-    private func sweep(_ owned: OwnedShard, of replica: any HostedReplica, from start: Bytes)
-        throws(DatabaseError) -> Bool
+    /// The debt of the shards that can be swept now.
+    private var payableDebt: Int {
+        turns.reduce(0) { sum, turn in
+            guard let replica = replicas.replica(of: turn.group),
+                let debt = replica.store.pageBacklogs[turn.shard]?.debt, debt > 0,
+                sweepable(turn.shard, of: replica) != nil
+            else { return sum }
+            return sum + debt
+        }
+    }
+
+    /// Returns the shard if its records are complete and consistent, and this replica can log deletions.
+    private func sweepable(_ shard: ShardID, of replica: any HostedReplica) -> OwnedShard? {
+        let store = replica.store
+        guard replica.mayCopy, !replica.isInstallingSnapshot, let owned = store.state.shards[shard],
+            owned.phase == .owned, !owned.isLocked,
+            store.pageBacklogs[shard]?.isCurrent(owned, term: replica.core.term) == true
+        else { return nil }
+        return owned
+    }
+
+    /// Advances the shard's search and its queue by one collection each. Returns false if both must wait.
+    private func work(
+        in owned: OwnedShard, of replica: any HostedReplica, _ step: inout PageSweepStep
+    )
+        -> Bool
     {
-        for var range in owned.reservedRanges {
-            if compareBytes(range.start, start) < 0 { range.start = start }
-            while !range.isEmpty {
-                guard !progress.isStepOver(at: context.now) else { return false }
-                range.start = try visitFirst(in: range, owned, replica) ?? range.end!
-                progress.didSeek(continuingAt: range.start)
+        let (store, shard) = (replica.store, owned.shard.id)
+        store.pageBacklogs[shard]?.didApply(
+            through: store.state.applied.index, lastQueued: replica.lastQueuedEntry)
+        let (position, next) = (
+            store.pageBacklogs[shard]?.searchPosition, store.pageBacklogs[shard]?.next
+        )
+        do throws(DatabaseError) {
+            if let next {
+                let (deletions, cursor) = try deletePages(
+                    of: next.collection, from: next.cursor, in: owned, of: replica,
+                    countMax: min(step.workLeft, Self.turnDeletionsMax))
+                store.pageBacklogs[shard]?.didVisit(
+                    deletions: deletions, in: replica.lastQueuedEntry, continuingAt: cursor)
+                step.didVisit(deletions: deletions)
             }
+            if let position {
+                step.didVisit()
+                try search(owned, in: store, from: position)
+            }
+        } catch {
+            if error.fault != nil { replica.disk.report(error) }
+            return false
         }
-        return true
+        return position != nil || next != nil
     }
 
-    /// Visits the first collection with pages in `range`, and logs the deletion of its pages if no key refers to them.
-    /// Returns the routed key at which to continue, or nil if the range is exhausted.
-    private func visitFirst(in range: KeyRange, _ owned: OwnedShard, _ replica: any HostedReplica)
-        throws(DatabaseError) -> Bytes?
+    /// Finds the first collection with pages from the routed key `start` on, and queues it if no key refers to it.
+    private func search(_ owned: OwnedShard, in store: ReplicaStore, from start: Bytes)
+        throws(DatabaseError)
     {
-        let (first, next) = try replica.store.pageKeys(in: range, of: owned, countMax: 1)
-        guard let routedKey = first.first else { return next }
-        let prefixCount = owned.partitioning.prefixByteCount
-        guard let page = routedKey[prefixCount...].withUnsafeBytes(ReservedKey.parsePage) else {
-            return routedKey + [0]
+        let shard = owned.shard.id
+        guard let range = owned.reservedRange(from: start) else {
+            store.pageBacklogs[shard]?.didSearch(upTo: nil, foundPage: false)
+            return
         }
-        let pages = KeyRange(
-            start: routedKey, end: routedKey.dropLast(4) + [0xFF, 0xFF, 0xFF, 0xFF, 0])
-        if try replica.store.collection(page.owner, slot: page.slot, in: owned) != nil {
-            return pages.end
+        let (first, next) = try store.pageKeys(in: range, of: owned, countMax: 1)
+        guard let routedKey = first.first,
+            let page = routedKey[owned.partitioning.prefixByteCount...].withUnsafeBytes(
+                ReservedKey.parsePage)
+        else {
+            store.pageBacklogs[shard]?.didSearch(upTo: next ?? range.end, foundPage: false)
+            return
         }
-        let (dead, rest) = try replica.store.pageKeys(
-            in: pages, of: owned, countMax: progress.deletionsLeft)
+        let collection = PageBacklog.Collection(slot: page.slot, owner: page.owner)
+        if try isUnreferenced(collection, in: owned, of: store) {
+            store.pageBacklogs[shard]?.add(collection)
+        }
+        store.pageBacklogs[shard]?.didSearch(upTo: owned.pages(of: collection).end, foundPage: true)
+    }
+
+    /// Logs the deletion of up to `countMax` pages of the collection, from the routed key `cursor` on, unless a key
+    /// refers to it. Returns their number, and the routed key at which more may follow.
+    private func deletePages(
+        of collection: PageBacklog.Collection, from cursor: Bytes?, in owned: OwnedShard,
+        of replica: any HostedReplica, countMax: Int
+    ) throws(DatabaseError) -> (count: Int, next: Bytes?) {
+        var range = owned.pages(of: collection)
+        // A split may have given the collection to another shard.
+        guard owned.shard.range.contains(range.start),
+            try isUnreferenced(collection, in: owned, of: replica.store)
+        else { return (0, nil) }
+        range.start = cursor ?? range.start
+        let (dead, next) = try replica.store.pageKeys(in: range, of: owned, countMax: countMax)
+        var writer = ByteWriter()
         for routedKey in dead {
-            var writer = ByteWriter()
-            routedKey[prefixCount...].withUnsafeBytes {
+            writer.removeAll()
+            routedKey[owned.partitioning.prefixByteCount...].withUnsafeBytes {
                 writer.writeOperation(
                     group: replica.group, shard: owned.shard.id, epoch: owned.shard.epoch,
                     code: .delete, key: $0, value: UnsafeRawBufferPointer(start: nil, count: 0))
             }
             try replica.enqueue(unawaited: writer.bytes)
-            progress.didDelete()
+            context.metrics.sweptPages.increment()
         }
-        return rest ?? pages.end
+        return (dead.count, next)
+    }
+
+    /// Whether no key refers to the collection. One with a damaged record is kept, and does not hold up the others.
+    private func isUnreferenced(
+        _ collection: PageBacklog.Collection, in owned: OwnedShard, of store: ReplicaStore
+    ) throws(DatabaseError) -> Bool {
+        do {
+            return try store.collection(collection.owner, slot: collection.slot, in: owned) == nil
+        } catch {
+            guard error.fault == nil else { throw error }
+            return false
+        }
     }
 }
 
@@ -117,56 +230,29 @@ extension OwnedShard {
     /// Whether the shard is sure to hold each collection's key together with all of its pages.
     var hasWholeSlots: Bool { partitioning.usesSlots || shard.range == .all }
 
-    /// The ranges of routed keys in which the shard may have collection pages, in order. Each range has an end.
-    fileprivate var reservedRanges: [KeyRange] {
-        let request = ListRequest(
-            parts: [], from: ReservedKey.range.start, isFromExclusive: false,
-            to: ReservedKey.range.end, limit: 1)
-        return ListMerge.ranges(of: self, request)
-    }
-}
-
-extension ReplicaStore {
-    /// Returns the routed keys of up to `countMax` collection pages and stored scripts at the start of `range`. `next`
-    /// is the routed key at which to continue, or nil if the range is exhausted.
-    func pageKeys(in range: KeyRange, of owned: OwnedShard, countMax: Int)
-        throws(DatabaseError) -> (keys: [Bytes], next: Bytes?)
-    {
-        var keys: [Bytes] = []
-        var last: Bytes?
-        var visited = 0
-        let stored = StorageLayout.range(id, owned.shard.table, range)
-        let stop = try engine.scan(stored, passing: ListMerge.deletedMax) { key, value in
-            if StoredRecord(value)?.value.kind == .page {
-                keys.append(Bytes(key[StorageLayout.keyPrefixByteCount...]))
-            }
-            visited += 1
-            if keys.count >= countMax || visited >= ListMerge.deletedMax { last = Bytes(key) }
-            return last == nil
+    /// The routed keys of the collection's pages.
+    fileprivate func pages(of collection: PageBacklog.Collection) -> KeyRange {
+        func routedKey(_ number: UInt32) -> Bytes {
+            ReservedKey.page(number, of: collection.owner, slot: collection.slot)
+                .withUnsafeBytes(partitioning.routedKey)
         }
-        return (keys, (last ?? stop).map { $0[StorageLayout.keyPrefixByteCount...] + [0] })
+        return KeyRange(start: routedKey(0), end: routedKey(.max) + [0])
     }
 
-    /// The key and root record of the collection with the ID `owner`, or nil if no key refers to its pages.
-    func collection(_ owner: UInt64, slot: UInt16, in owned: OwnedShard) throws(DatabaseError) -> (
-        key: Bytes, root: NewValue
-    )? {
-        let keyPage = ReservedKey.page(PageID.keyPageNumber, of: owner, slot: slot)
-        guard let key = try value(of: keyPage, in: owned)?.content,
-            let root = try value(of: key, in: owned), try root.withStored({ $0.pageOwner }) == owner
-        else { return nil }
-        return (key, root)
-    }
-
-    private func value(of name: Bytes, in owned: OwnedShard) throws(DatabaseError) -> NewValue? {
-        let stored = StorageLayout.key(
-            id, owned.shard.table, name.withUnsafeBytes(owned.partitioning.routedKey))
-        guard let bytes = try engine.value(of: stored) else { return nil }
-        return try bytes.withRawBytes { (bytes) throws(DatabaseError) in
-            guard let record = StoredRecord(bytes) else {
-                throw DatabaseError(.malformed, "a record is damaged")
-            }
-            return record.isTombstone ? nil : NewValue(record.value)
+    /// The shard's first range of routed keys from `start` on that may have collection pages. The range has an end.
+    fileprivate func reservedRange(from start: Bytes) -> KeyRange? {
+        let prefixCount = partitioning.prefixByteCount
+        func reserved(behind prefix: Bytes) -> KeyRange {
+            KeyRange(start: prefix + ReservedKey.range.start, end: prefix + ReservedKey.range.end!)
         }
+        let rest = shard.range.intersection(KeyRange(start: start, end: nil))
+        let prefix = Bytes((rest.start + [0, 0]).prefix(prefixCount))
+        var range = reserved(behind: prefix).intersection(rest)
+        if range.isEmpty, case .hash(let count, _) = partitioning {
+            let next = Int(prefix[0]) << 8 + Int(prefix[1]) + 1
+            guard next < count else { return nil }
+            range = reserved(behind: [UInt8(next >> 8), UInt8(next & 0xFF)]).intersection(rest)
+        }
+        return range.isEmpty ? nil : range
     }
 }

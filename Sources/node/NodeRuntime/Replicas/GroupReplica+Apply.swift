@@ -77,6 +77,7 @@ extension GroupReplica {
         programs.log.commits.didApply(ending: endedCommits)
         for command in commands { services.didApply(command, at: self) }
         if changedState, !store.garbage.isEmpty { services.maintenance.garbage.add(self) }
+        if !store.pageBacklogs.isEmpty { services.maintenance.pages.didApply(at: self) }
         step(.applied(store.state.applied.index))
         legacy.pushed?.dropIfUnneeded()
         if raft.shouldAnnounceLeadership() { services.leaderNotices.announce(self) }

@@ -71,6 +71,7 @@ final class GroupReplica: HandoverReplica, ImportingReplica {
     var isFailed: Bool { raft.isFailed }
     var backlog: Backlog { raft.backlog }
     var mark: Sequencer { applier.mark }
+    var lastQueuedEntry: LogIndex { writes.lastQueuedEntry }
     var holdsDroppedTable: Bool { raft.holdsDroppedTable }
 
     /// Whether the replica needs a snapshot even though its log is up to date.

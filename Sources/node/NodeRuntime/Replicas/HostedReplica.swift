@@ -11,6 +11,8 @@ protocol HostedReplica: AnyObject {
     var isLeader: Bool { get }
     var isFailed: Bool { get }
     var mark: Sequencer { get }
+    /// The log index that the most recently queued operation will have.
+    var lastQueuedEntry: LogIndex { get }
 
     func nodeOf(_ replica: ReplicaID) -> NodeID?
     func step(_ event: Event)

@@ -47,6 +47,8 @@ final class ReplicaStore {
     @exclusivity(unchecked) var absenceWatches = AbsenceWatches()
     @exclusivity(unchecked) var awaitedKeys = AwaitedKeys()
     var sizes = StoreSizes()
+    /// What the page sweep has to do in each shard of a Redis database; empty unless the replica leads.
+    var pageBacklogs = PageBacklogs()
 
     /// Wraps a store that exists in the engine, or that `create` is about to write. It does not access the engine.
     init(
@@ -152,6 +154,7 @@ final class ReplicaStore {
         for (key, value) in changes.marks {
             if let value { changes.batch.put(key, value) } else { changes.batch.delete(key) }
         }
+        if !pageBacklogs.isEmpty { queueDroppedCollections() }
         if let exchange = changes.exchange {
             try engine.apply(changes.batch, then: exchange)
         } else if !changes.batch.isEmpty {
