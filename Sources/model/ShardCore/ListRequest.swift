@@ -15,6 +15,15 @@ public struct ListRequest: Hashable, Sendable {
         }
     }
 
+    /// A step of drawing random records from one shard (`FormatVersion.expiryCounts`). It ignores the key bounds.
+    public enum Sampling: Hashable, Sendable {
+        /// Asks for the shard's number of records at its last size scan. The page has `hasMore` if that is unknown.
+        case estimate
+        /// Asks for `limit` independent draws, of which earlier pages have handled the first `done`. The page's `count`
+        /// is the number that it handles. A draw may find no record.
+        case draws(seed: UInt64, done: UInt32)
+    }
+
     public var parts: [Part]
     /// First key of the page (the user's key, not the routed one).
     public var from: Bytes
@@ -31,6 +40,7 @@ public struct ListRequest: Hashable, Sendable {
     /// skip unchanged data (`FormatVersion.incrementalCounts`). `from` and the page's `lastKey` are
     /// then routed keys, both inclusive, and the count may exceed `limit`.
     public var isRoutedCount: Bool
+    public var sampling: Sampling?
 
     public init(
         parts: [Part], from: Bytes, isFromExclusive: Bool, to: Bytes?, limit: UInt32,
@@ -57,7 +67,14 @@ public struct ListRequest: Hashable, Sendable {
         writer.write(to)
         writer.write(limit)
         writer.write(bytesMax)
-        writer.write(UInt8(isRoutedCount ? 2 : isCountOnly ? 1 : 0))
+        switch sampling {
+        case nil: writer.write(UInt8(isRoutedCount ? 2 : isCountOnly ? 1 : 0))
+        case .estimate: writer.write(UInt8(3))
+        case .draws(let seed, let done):
+            writer.write(UInt8(4))
+            writer.write(seed)
+            writer.write(done)
+        }
     }
 
     public init(from reader: inout ByteReader) throws(DatabaseError) {
@@ -70,8 +87,12 @@ public struct ListRequest: Hashable, Sendable {
         limit = try reader.readUInt32()
         bytesMax = try reader.readUInt32()
         let kind = try reader.readUInt8()
-        (isCountOnly, isRoutedCount) = (kind != 0, kind == 2)
-        guard kind <= 2 else {
+        (isCountOnly, isRoutedCount) = (kind == 1 || kind == 2, kind == 2)
+        switch kind {
+        case 0...2: sampling = nil
+        case 3: sampling = .estimate
+        case 4: sampling = .draws(seed: try reader.readUInt64(), done: try reader.readUInt32())
+        default:
             throw DatabaseError(.malformed, "protocol error: unknown list request type \(kind)")
         }
         guard !isRoutedCount || to == nil && !isFromExclusive else {
@@ -95,6 +116,46 @@ public struct ListedRecord: Hashable, Sendable {
     }
 }
 
+/// The keys that have a TTL, among those that were counted.
+public struct ExpiringKeys: Hashable, Sendable {
+    public private(set) var count: UInt64 = 0
+    /// The sum of their expiry times, in milliseconds since 1970.
+    private var deadlineSum: UInt128 = 0
+
+    public init() {}
+
+    /// Counts a key, unless `deadline` is `.never`.
+    public mutating func add(_ deadline: Timestamp) {
+        guard deadline != .never else { return }
+        count += 1
+        deadlineSum += UInt128(deadline.milliseconds)
+    }
+
+    public mutating func add(_ other: ExpiringKeys) {
+        count &+= other.count
+        deadlineSum &+= other.deadlineSum
+    }
+
+    /// The mean time that the keys have left at `now`, in milliseconds; 0 if there are none.
+    public func averageTTL(at now: Timestamp) -> UInt64 {
+        guard count > 0 else { return 0 }
+        return max(UInt64(clamping: deadlineSum / UInt128(count)), now.milliseconds)
+            - now.milliseconds
+    }
+
+    fileprivate func encode(into writer: inout ByteWriter) {
+        writer.write(count)
+        writer.write(UInt64(deadlineSum >> 64))
+        writer.write(UInt64(truncatingIfNeeded: deadlineSum))
+    }
+
+    fileprivate init(from reader: inout ByteReader) throws(DatabaseError) {
+        count = try reader.readUInt64()
+        let (high, low) = (try reader.readUInt64(), try reader.readUInt64())
+        deadlineSum = UInt128(high) << 64 | UInt128(low)
+    }
+}
+
 /// The response to a `ListRequest`.
 public struct ListPage: Hashable, Sendable {
     /// The number of records found. Equals `records.count`, unless the request asked only for the count.
@@ -105,6 +166,9 @@ public struct ListPage: Hashable, Sendable {
     public var lastKey: Bytes
     /// The records, in key order.
     public var records: [ListedRecord]
+    /// For a routed count, the counted keys that have a TTL (`FormatVersion.expiryCounts`). It ends the encoding, and
+    /// is left out if there are none.
+    public var expiring = ExpiringKeys()
 
     public init(count: UInt32, hasMore: Bool, lastKey: Bytes, records: [ListedRecord]) {
         self.count = count
@@ -122,6 +186,7 @@ public struct ListPage: Hashable, Sendable {
             writer.write(record.key)
             writer.write(record.value)
         }
+        if expiring.count > 0 { expiring.encode(into: &writer) }
     }
 
     public init(from reader: inout ByteReader) throws(DatabaseError) {
@@ -133,5 +198,6 @@ public struct ListPage: Hashable, Sendable {
             return ListedRecord(
                 key: try reader.readBytes(), value: try reader.readBytes(), sequencer: sequencer)
         }
+        if !reader.isAtEnd { expiring = try ExpiringKeys(from: &reader) }
     }
 }

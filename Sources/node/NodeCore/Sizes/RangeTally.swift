@@ -11,6 +11,8 @@ struct RangeTally: Sendable {
     var bytes: UInt64 = 0
     /// The number of records, excluding tombstones and pages. Expired records count until they are removed.
     var records: UInt64 = 0
+    /// Those of `records` that have a TTL.
+    var expiring = ExpiringKeys()
     /// The earliest expiry time of any record or field.
     var deadline = Timestamp.never
     var hasDamagedRecord = false
@@ -42,6 +44,7 @@ struct RangeTally: Sendable {
         }
         bytes += next.bytes
         records += next.records
+        expiring.add(next.expiring)
         deadline = min(deadline, next.deadline)
         hasDamagedRecord = hasDamagedRecord || next.hasDamagedRecord
         (last, lastBytes) = (next.last, next.lastBytes)

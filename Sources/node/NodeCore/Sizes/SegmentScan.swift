@@ -10,6 +10,7 @@ public struct SegmentScan: Sendable {
         var start: Bytes
         var tally = RangeTally()
         var large = LargeValues()
+        var landmarks = Landmarks()
     }
 
     /// The range of storage keys to scan.
@@ -47,11 +48,13 @@ public struct SegmentScan: Sendable {
         if open.tally.bytes == 0 {
             open.tally.first = Bytes(routedKey.prefix(MiddleKey.keyBytesMax))
         }
+        open.landmarks.add(key, after: open.tally, segmentBytes: pieceBytes)
         bytesRead += bytes
         open.tally.bytes += UInt64(bytes)
         middle.add(routedKey, bytes: UInt64(bytes))
         if record?.isTombstone != true, record?.value.kind != .page { open.tally.records += 1 }
         if let record {
+            open.tally.expiring.add(record.keyDeadline)
             let key = routedKey.dropFirst(partitioning.prefixByteCount)
             open.large.add(record, at: UnsafeRawBufferPointer(rebasing: key))
         }

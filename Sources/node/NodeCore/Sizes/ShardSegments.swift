@@ -14,6 +14,7 @@ struct Segment: Sendable {
     var isCounted = false
     var tally = RangeTally()
     var large = LargeValues()
+    var landmarks = Landmarks()
     /// The estimated bytes and records of the part that a partial scan left unread: the earlier size minus what the
     /// scan found. It may be negative.
     var leftover = (bytes: 0, records: 0)
@@ -113,13 +114,14 @@ struct ShardSegments: Sendable {
         var found = scan.pieces.map {
             Segment(
                 start: $0.start, changedAt: rest.changedAt, isStale: isStale, isCounted: true,
-                tally: $0.tally, large: $0.large)
+                tally: $0.tally, large: $0.large, landmarks: $0.landmarks)
         }
         let records = found.reduce(0) { $0 + $1.records }
         rest.leftover = (rest.bytes - scan.bytesRead, rest.records - records)
         if let stop = scan.stop {
             (rest.start, rest.isStale) = (stop, true)
             rest.tally = RangeTally(deadline: rest.tally.deadline)
+            rest.landmarks = Landmarks()
             var scanned = LargeValues()
             for piece in scan.pieces { scanned.append(piece.large) }
             rest.large = rest.large.remainder(after: scanned)
@@ -153,6 +155,8 @@ struct ShardSegments: Sendable {
         guard left.isCounted, left.isStale == right.isStale, left.leftover == (0, 0),
             left.bytes + right.bytes < max(2 * segmentBytes, keyBytes * bytesPerKeyByte)
         else { return }
+        left.landmarks.append(
+            right.landmarks, from: right.start, after: left.tally, segmentBytes: segmentBytes)
         left.tally.append(right.tally, partitioning)
         left.tally.thinCuts()
         left.large.append(right.large)

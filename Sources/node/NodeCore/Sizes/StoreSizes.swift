@@ -14,7 +14,7 @@ public struct StoreSizes: Sendable {
 
     /// One step of an exact record count: a segment's known count, or a scan that must be run to count it.
     public enum CountStep: Sendable {
-        case known(records: UInt64)
+        case known(records: UInt64, ExpiringKeys)
         case scan(SegmentScan, expectedBytes: Int)
     }
 
@@ -362,7 +362,7 @@ public struct StoreSizes: Sendable {
                 && !time.hasPassed(segment.tally.deadline)
             let step: CountStep =
                 isKnown
-                ? .known(records: segment.tally.records)
+                ? .known(records: segment.tally.records, segment.tally.expiring)
                 : .scan(scan(keys, of: index), expectedBytes: max(0, segment.bytes))
             guard body(step) else { return keys.start }
         }
@@ -380,6 +380,28 @@ public struct StoreSizes: Sendable {
         let from = segments.all[first].start
         return KeyRange(
             start: compareBytes(from, start) < 0 ? start : from, end: segments.end(of: last))
+    }
+
+    // MARK: Random records
+
+    /// The number of records that the last scans found in the shard; nil until all of it has been scanned.
+    public func estimatedRecords(of shard: Shard, in store: StoreID) -> Int? {
+        countedSegments(of: shard, in: store)?.estimatedRecords
+    }
+
+    /// Locates random draws in the shard; nil until all of it has been scanned. See `ShardSegments.stretches`.
+    public func stretches(of shard: Shard, in store: StoreID, at fractions: ArraySlice<UInt64>)
+        -> [DrawnStretch]?
+    {
+        countedSegments(of: shard, in: store)?.stretches(at: fractions)
+    }
+
+    private func countedSegments(of shard: Shard, in store: StoreID) -> ShardSegments? {
+        let range = StorageLayout.range(store, shard.table, shard.range)
+        return entries[indices(overlapping: range)].first {
+            $0.segments.range == range && !$0.owned.isImporting
+                && $0.segments.all.allSatisfy(\.isCounted)
+        }?.segments
     }
 
     // MARK: Large values

@@ -294,6 +294,16 @@ public struct StoredRecord {
     /// Whether key listings and record counts skip the record, because it is a tombstone or a page of a collection.
     public var isUnlisted: Bool { isTombstone || value.kind == .page }
 
+    /// The expiry time that `TTL` reports for the key, which ignores those of a hash's fields. It is `.never` for a
+    /// damaged hash.
+    public var keyDeadline: Timestamp {
+        switch value.kind {
+        case .hash: (try? InlineHash(value).deadline) ?? .never
+        case .pagedHash: (try? PagedHashExpiry(value).own) ?? .never
+        default: value.deadline
+        }
+    }
+
     /// Returns whether the record is visible at `time`: it is neither a tombstone nor expired.
     public func isThere(at time: Timestamp) -> Bool { !isTombstone && !value.isExpired(at: time) }
 

@@ -16,18 +16,28 @@ struct CountPage: Sendable {
     private static let smallBytes = 128 << 10
     private static let smallSteps = 32
 
+    private struct Total: Sendable {
+        var records: UInt64 = 0
+        var expiring = ExpiringKeys()
+
+        mutating func add(_ records: UInt64, _ expiring: ExpiringKeys) {
+            self.records += records
+            self.expiring.add(expiring)
+        }
+    }
+
     private struct Step: Sendable {
         var owned: OwnedShard
         var scan: SegmentScan
-        /// The number of records in the unchanged segments that precede this scan.
-        var knownBefore: UInt64
+        /// The records in the unchanged segments that precede this scan.
+        var knownBefore: Total
     }
 
     private let time: ReadTime
     private var bytesMax: Int
     private var expected = 0
     private var steps: [Step] = []
-    private var known: UInt64 = 0
+    private var known = Total()
     /// The routed key at which the next page begins, or nil if this one reaches the end of the last shard.
     private var end: Bytes?
 
@@ -55,9 +65,11 @@ struct CountPage: Sendable {
             }
             let key = StorageLayout.key(store.id, shard.table, start)
             let declined = store.sizes.planCount(from: key, at: time) { step in
-                guard expected < bytesMax, known < Self.knownRecordsMax else { return false }
+                guard expected < bytesMax, known.records < Self.knownRecordsMax else {
+                    return false
+                }
                 switch step {
-                case .known(let records): known += records
+                case .known(let records, let expiring): known.add(records, expiring)
                 case .scan(let scan, let bytes):
                     steps.append(Step(owned: owned, scan: scan, knownBefore: known))
                     expected += bytes
@@ -86,12 +98,17 @@ struct CountPage: Sendable {
     /// Counts the page's records in `view`. Also returns the segment scans that it made, for `StoreSizes.record`.
     func run(_ view: any EngineReader) throws(DatabaseError) -> (ListMerge.Outcome, [SegmentScan]) {
         var scans: [SegmentScan] = []
-        var found: UInt64 = 0
+        var found = Total()
+        func page(adding known: Total, _ next: Bytes?) -> ListMerge.Outcome {
+            var total = found
+            total.add(known.records, known.expiring)
+            return Self.page(total.records, total.expiring, next)
+        }
         var room = bytesMax
         for step in steps {
             var scan = step.scan
             guard room > 0 else {
-                return (Self.page(step.knownBefore + found, Self.routed(scan.range.start)), scans)
+                return (page(adding: step.knownBefore, Self.routed(scan.range.start)), scans)
             }
             var obstacle: ListMerge.Outcome?
             try scan.read(view, bytesMax: room) { key, record in
@@ -100,7 +117,9 @@ struct CountPage: Sendable {
                     return
                 }
                 switch record.isUnlisted ? .over : time.expiry(of: record.value) {
-                case .there: found += 1
+                case .there:
+                    found.records += 1
+                    found.expiring.add(record.keyDeadline)
                 case .over: break
                 case .ending:
                     obstacle = obstacle ?? .ending(step.owned, routedKey: Self.routed(Bytes(key)))
@@ -110,16 +129,19 @@ struct CountPage: Sendable {
             room -= scan.bytesRead
             if let obstacle { return (obstacle, scans) }
             if let stop = scan.stop {
-                return (Self.page(step.knownBefore + found, Self.routed(stop)), scans)
+                return (page(adding: step.knownBefore, Self.routed(stop)), scans)
             }
         }
-        return (Self.page(known + found, end), scans)
+        return (page(adding: known, end), scans)
     }
 
     /// Builds a page with `count` records. `next` is the routed key at which the next page begins, or nil at the end.
-    static func page(_ count: UInt64, _ next: Bytes?) -> ListMerge.Outcome {
-        .page(
-            ListPage(count: UInt32(count), hasMore: next != nil, lastKey: next ?? [], records: []))
+    static func page(_ count: UInt64, _ expiring: ExpiringKeys, _ next: Bytes?) -> ListMerge.Outcome
+    {
+        var page = ListPage(
+            count: UInt32(count), hasMore: next != nil, lastKey: next ?? [], records: [])
+        page.expiring = expiring
+        return .page(page)
     }
 
     private static func routed(_ key: Bytes) -> Bytes {

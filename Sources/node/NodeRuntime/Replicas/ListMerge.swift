@@ -27,6 +27,8 @@ struct ListMerge: Sendable {
         var range: KeyRange
         var prefixCount: Int
         var chunk: [ListedRecord] = []
+        /// For a routed count, the expiry time of each key in `chunk`.
+        var deadlines: [Timestamp] = []
         var position = 0
         var isAtEnd = false
         /// The former owner's records in the range, for a shard that is being copied. For each key the higher sequencer
@@ -132,6 +134,9 @@ struct ListMerge: Sendable {
                 break
             }
             let record = cursors[next].chunk[cursors[next].position]
+            if request.isRoutedCount {
+                page.expiring.add(cursors[next].deadlines[cursors[next].position])
+            }
             cursors[next].position += 1
             if cursors[next].position == cursors[next].chunk.count { try fill(next) }
             lineUp(next)
@@ -183,6 +188,7 @@ struct ListMerge: Sendable {
     private mutating func fill(_ position: Int, isFirst: Bool = false) throws(DatabaseError) {
         guard !cursors[position].isAtEnd else { return }
         var chunk: [ListedRecord] = []
+        var deadlines: [Timestamp] = []
         var bytes = 0
         /// The first key that the chunk has no room for.
         var beyond: Bytes?
@@ -206,6 +212,7 @@ struct ListMerge: Sendable {
                             routedKey[(prefixCount - StorageLayout.keyPrefixByteCount)...]),
                         value: request.isCountOnly ? [] : Bytes(value),
                         sequencer: record.sequencer))
+                if request.isRoutedCount { deadlines.append(record.keyDeadline) }
                 bytes += routedKey.count + record.body.count
             case .over: deleted += 1
             case .ending: obstacle = .ending(owned, routedKey: Bytes(routedKey))
@@ -254,6 +261,7 @@ struct ListMerge: Sendable {
         readBytes += bytes
         cursors[position].overlay = overlay
         cursors[position].chunk = chunk
+        cursors[position].deadlines = deadlines
         cursors[position].position = 0
         if let beyond {
             cursors[position].range.start = beyond

@@ -7,8 +7,8 @@ import ShardCore
 import StorageAPI
 import WireProtocol
 
-/// Serves the `list` requests of one leader: pages of sorted records, and record counts. Pages over few key ranges are
-/// read on the event loop, and the others on the disk's list thread.
+/// Serves the `list` requests of one leader: pages of sorted records, record counts and random records. Pages over few
+/// key ranges are read on the event loop, and the others on the disk's list thread.
 final class ListServer {
     /// A page over more key ranges than this is read off the event loop. A seek takes a millisecond beside long keys or
     /// on a cold disk, and a HASH table has thousands of ranges: the group would lose its leader meanwhile.
@@ -53,6 +53,9 @@ final class ListServer {
             throw DatabaseError(
                 .invalidRequest, "protocol error: the list request has no shard or an invalid limit"
             )
+        }
+        if let sampling = request.sampling {
+            return try serveSample(operation, request, sampling, of: parts[0], waiter: waiter)
         }
         if request.isRoutedCount {
             return try serveCount(operation, request, parts, overlays: overlays, waiter: waiter)
@@ -101,6 +104,39 @@ final class ListServer {
         } catch {
             raft.refuse(page.waiter, error)
         }
+    }
+
+    /// Serves a step of drawing random records from one shard, or returns false if the request must be retried.
+    private func serveSample(
+        _ operation: ClientOperation, _ request: ListRequest, _ sampling: ListRequest.Sampling,
+        of owned: OwnedShard, waiter: Waiter
+    ) throws(DatabaseError) -> Bool {
+        guard raft.disk.widePages < Self.widePagesMax else { return false }
+        writes.counter.countList([owned], from: request.from, waiter)
+        context.metrics.lists.increment()
+        let timer = PageTimer(intake.vitals.threadClock)
+        store.sizes.track(store.state, in: store.id)
+        guard case .draws(let seed, let done) = sampling else {
+            let count = store.sizes.estimatedRecords(of: owned.shard, in: store.id)
+            let page = ListPage(
+                count: UInt32(clamping: count ?? 0), hasMore: count == nil, lastKey: [], records: []
+            )
+            try reply(.page(page), of: [owned], Bytes(operation.bytes), waiter, timer)
+            return true
+        }
+        let page = SamplePage(
+            of: owned, in: store, count: Int(request.limit), seed: seed, done: Int(done),
+            withoutValue: operation.flags.contains(.withoutValue), time: listTime(for: waiter))
+        // If the engine has no view left, the page is read on the event loop.
+        if let view = try? store.engine.snapshot() {
+            runOffLoop(view, [owned], Bytes(operation.bytes), waiter) { () throws(DatabaseError) in
+                (try page.run(view), [])
+            }
+        } else {
+            try reply(
+                try page.run(store.engine), of: [owned], Bytes(operation.bytes), waiter, timer)
+        }
+        return true
     }
 
     /// Serves a request that only counts records. Arguments and result are as for `serveList`.
@@ -155,7 +191,7 @@ final class ListServer {
         case .page(let page):
             let next =
                 page.hasMore ? page.lastKey + [0] : parts.dropFirst().first?.shard.range.start
-            outcome = CountPage.page(UInt64(page.count), next)
+            outcome = CountPage.page(UInt64(page.count), page.expiring, next)
         case .ending(_, let routedKey): outcome = .ending(parts[0], routedKey: routedKey)
         case .damaged: break
         }
@@ -210,7 +246,8 @@ final class ListServer {
         _ waiter: Waiter, _ timer: PageTimer
     ) throws(DatabaseError) {
         switch outcome {
-        case .page(let page):
+        case .page(var page):
+            if context.formatVersion < .expiryCounts { page.expiring = ExpiringKeys() }
             var writer = ByteWriter()
             page.encode(into: &writer)
             costs.tableLoads.add(

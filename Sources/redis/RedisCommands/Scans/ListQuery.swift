@@ -2,6 +2,14 @@ import KVBase
 
 /// A request for the records of a key range, in the order of their keys.
 public struct ListQuery: Sendable {
+    /// A step of drawing random records, which asks each shard separately, and ignores the bounds and limits.
+    public enum Sampling: Sendable {
+        /// Asks how many records each shard has, approximately.
+        case estimate
+        /// Asks each of these shards for a number of independent draws.
+        case draws([ShardID: Int], seed: UInt64)
+    }
+
     public var table: Bytes
     public var from: Bytes = []
     public var isFromExclusive = false
@@ -18,6 +26,7 @@ public struct ListQuery: Sendable {
     /// If false, nodes that support it omit the values.
     public var hasValues = true
     public var isQuorum = false
+    public var sampling: Sampling?
 
     public init(table: Bytes) { self.table = table }
 }

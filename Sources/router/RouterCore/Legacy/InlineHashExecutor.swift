@@ -261,11 +261,9 @@ final class InlineHashExecutor {
     private func sample(_ count: Int, of fields: [ListedRecord]) throws(DatabaseError)
         -> [ListedRecord]
     {
-        var sample = RecordSample(
-            count, of: [], nil, hasValues: true, limit: ReplyLimits.recordsMax, &router.generator)
-        let chosen = sample.receive(fields, &router.generator)!
-        guard chosen.byteCount <= ReplyLimits.bytesMax else { throw ScanExecutor.sampleTooLarge }
-        return chosen
+        var reservoir = RecordReservoir(count, seed: router.generator.next())
+        try reservoir.add(fields)
+        return try reservoir.drawn()
     }
 
     private func end(

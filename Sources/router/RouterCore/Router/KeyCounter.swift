@@ -30,7 +30,7 @@ final class KeyCounter {
         /// The client number under which this database's count requests go to `RequestRouter`. Each database has its
         /// own, since a request that waits for a retry delays the later requests of its client.
         var client: UInt32?
-        var result: (table: TableID, keyCount: UInt64)?
+        var result: (table: TableID, keyCount: UInt64, expiring: ExpiringKeys)?
         var running: Count?
         /// Whether the last count took at least `waitMax`, in which case INFO does not wait for the next count.
         var isSlow = false
@@ -46,13 +46,13 @@ final class KeyCounter {
 
     init(router: Router) { self.router = router }
 
-    /// Returns the database's number of keys according to the last complete count; nil if there is no such count, or
-    /// the database's table has changed since.
-    func keyCount(of database: DatabaseID) -> UInt64? {
+    /// Returns the database's number of keys, and those with a TTL, according to the last complete count; nil if there
+    /// is no such count, or the database's table has changed since.
+    func keyCount(of database: DatabaseID) -> (all: UInt64, expiring: ExpiringKeys)? {
         guard let result = databases[Int(database.number)].result,
             result.table == table(of: database)
         else { return nil }
-        return result.keyCount
+        return (result.keyCount, result.expiring)
     }
 
     /// Starts counting the keys of each database that has a table, is not being counted, and whose pause since its last
@@ -162,7 +162,9 @@ final class KeyCounter {
     private func end(_ index: Int, isComplete: Bool) {
         let count = databases[index].running.take()!
         if isComplete {
-            databases[index].result = table(of: databases[index].id).map { ($0, count.walk.count) }
+            databases[index].result = table(of: databases[index].id).map {
+                ($0, count.walk.count, count.walk.expiring)
+            }
         }
         databases[index].isSlow = router.now - count.began >= Self.waitMax
         // Waiting in vain for a leader has cost the nodes nothing.

@@ -11,7 +11,7 @@ import ShardCore
 /// Lists a key range of a table, by merging pages from its shards.
 ///
 /// Invariant: `records` are in order of key, and include every matching record up to the last of them. So after a
-/// change of the shards, the walk continues after that record.
+/// change of the shards, the walk continues after that record. A query with `sampling` instead starts over.
 struct ListWalk: Sendable {
     typealias Query = ListQuery
 
@@ -47,6 +47,10 @@ struct ListWalk: Sendable {
     private(set) var records: [ListedRecord] = []
     /// The number of records found so far; equal to `records.count` unless the query only counts.
     private(set) var count: UInt64 = 0
+    /// For a routed count, the counted keys that have a TTL.
+    private(set) var expiring = ExpiringKeys()
+    /// For a query with `sampling`, its requests and the shards' estimates.
+    private(set) var poll: ShardPoll?
     /// Whether more records may follow the last of `records`, because the walk stopped at the query's limits.
     private(set) var hasMore = false
     /// The number of outstanding page requests.
@@ -62,7 +66,7 @@ struct ListWalk: Sendable {
     private var cursor: Bytes
     private var isExclusive: Bool
     private var partitioning = Partitioning.range
-    private var table = TableID.none
+    private(set) var table = TableID.none
     private var sources: [Source] = []
     /// For a RANGE table, the shard that is being read, and its end key.
     private var shard = ShardID.none
@@ -87,6 +91,11 @@ struct ListWalk: Sendable {
         }
         table = named.table.id
         partitioning = named.table.partitioning
+        if let sampling = query.sampling {
+            let poll = ShardPoll(sampling, of: named)
+            (self.poll, records, byteCount, asked) = (poll, [], 0, poll.sources.count)
+            return poll.sources.map(poll.request)
+        }
         if partitioning == .range { return [askShard(named)] }
         makeSources(named)
         return askSources()
@@ -102,7 +111,7 @@ struct ListWalk: Sendable {
         if partitioning != .range {
             // Buffered records that were not merged yet are requested again.
             sources = []
-            if query.isCountOnly { count = 0 }
+            if query.isCountOnly { (count, expiring) = (0, ExpiringKeys()) }
         }
         return start(map)
     }
@@ -111,6 +120,16 @@ struct ListWalk: Sendable {
     mutating func receive(source: UInt32, _ page: ListPage, _ map: ClusterMap) -> [Request] {
         precondition(asked > 0)
         asked -= 1
+        if poll != nil {
+            records += page.records
+            byteCount += page.records.byteCount
+            guard poll!.receive(source: source, page), byteCount <= ReplyLimits.bytesMax else {
+                return []
+            }
+            asked += 1
+            return [poll!.request(source)]
+        }
+        expiring.add(page.expiring)
         var page = page
         if query.isKeyOnly, page.count > 0, page.records.isEmpty {
             page.records = [ListedRecord(key: page.lastKey, value: [], sequencer: .zero)]
@@ -122,7 +141,8 @@ struct ListWalk: Sendable {
     /// Returns the shards that the outstanding page request of `source` reads. Call this before passing the page to
     /// `receive`.
     func shards(of source: UInt32) -> [ShardID] {
-        partitioning == .range ? [shard] : sources[Int(source)].parts.map(\.shard)
+        if let poll { return [poll.shard(of: source)] }
+        return partitioning == .range ? [shard] : sources[Int(source)].parts.map(\.shard)
     }
 
     /// Removes and returns the records of a finished walk.

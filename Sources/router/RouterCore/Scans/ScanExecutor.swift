@@ -118,8 +118,9 @@ final class ScanExecutor {
         case .sample(let count, let hasValues):
             let named = name.withUnsafeBytes { router.core.map.table(named: $0) }
             let sample = RecordSample(
-                count, of: name, named, hasValues: hasValues, limit: ReplyLimits.recordsMax,
-                within: prefix, &router.generator)
+                count, of: name, hasValues: hasValues, within: prefix,
+                leadersDraw: router.formatVersion >= .expiryCounts && named != nil
+                    && named?.table.quorum == nil, seed: router.generator.next())
             (query, step) = (sample.query, .sample(sample))
         }
         begin(query, step, request.reply, id)
@@ -329,33 +330,20 @@ final class ScanExecutor {
     }
 
     private func continueSample(_ sample: inout RecordSample) {
-        var (records, hasMore) = found
-        if isOfKeys {
-            let last = records.last?.key
-            records.removeAll(where: isHidden)
-            // The user may be allowed to read only a few keys, further on.
-            if records.isEmpty, hasMore, !connection.hasEverywhere(.all), let last {
-                var next = walk!.query
-                (next.from, next.isFromExclusive) = (last, true)
-                return proceed(next, then: .sample(sample))
+        let (records, hasMore) = found
+        let findings = RecordSample.Findings(
+            table: walk!.table, estimates: walk!.poll?.estimates,
+            records: isOfKeys ? records.filter { !isHidden($0) } : records,
+            lastKey: hasMore ? records.last?.key : nil)
+        do throws(DatabaseError) {
+            guard let chosen = try sample.receive(findings) else {
+                return proceed(sample.query, then: .sample(sample))
             }
-        } else if hasMore,
-            sample.extendQuery(found: records.count, replyBytesMax: ReplyLimits.bytesMax)
-        {
-            return proceed(sample.query, then: .sample(sample))
-        }
-        guard let chosen = sample.receive(records, &router.generator) else {
-            return proceed(sample.query, then: .sample(sample))
-        }
-        if chosen.byteCount <= ReplyLimits.bytesMax {
             end(chosen)
-        } else {
-            fail(Self.sampleTooLarge)
+        } catch {
+            fail(error)
         }
     }
-
-    static let sampleTooLarge = DatabaseError(
-        .tooLarge, "reply too large: the selected records exceed \(ReplyLimits.bytesMax >> 20) MiB")
 
     // MARK: Replies
 

@@ -98,12 +98,19 @@ final class InfoCommands {
     fileprivate var keyspaceInfo: [(String, String)] {
         let tables = connection.readableTables
         var lines = [("tables", String(tables.count))]
+        let now = Timestamp(milliseconds: router.host.wallClock / 1_000_000)
         for database in DatabaseID.all {
             let counted =
                 maySeeKeyCount(of: database) ? router.keyCounter.keyCount(of: database) : nil
             // Each table is a key, and those are known without a count.
-            let count = max(counted ?? 0, database.hasTables ? UInt64(tables.count) : 0)
-            if count > 0 { lines.append(("db\(database)", "keys=\(count),expires=0,avg_ttl=0")) }
+            let count = max(counted?.all ?? 0, database.hasTables ? UInt64(tables.count) : 0)
+            guard count > 0 else { continue }
+            let expiring = counted?.expiring ?? ExpiringKeys()
+            lines.append(
+                (
+                    "db\(database)",
+                    "keys=\(count),expires=\(expiring.count),avg_ttl=\(expiring.averageTTL(at: now))"
+                ))
         }
         for database in DatabaseID.all.dropFirst() {
             guard let named = router.core.map.table(of: database) else { continue }
