@@ -122,8 +122,10 @@ def test_kv_commands_in_a_transaction_see_a_small_hash(client, prefix):
 
     first, deleted, missing, last = execute(("KV.GET", "a"), ("KV.DEL", "b"), ("KV.DEL", "x"), ("KV.GET", "a"))
     assert (deleted, missing) == (1, 0) and first[0] == last[0] == b"1"
-    assert execute(("KV.DEL", "a", "IF", first[1]), ("KV.DEL", "x", "IF", last[1]), ("KV.DEL", "a", "IF", last[1]),
-                   ("KV.DEL", "d", "IF", last[1])) == ["CONDITION", "CONDITION", 1, 1]
+    for failing in (("KV.DEL", "a", "IF", first[1]), ("KV.DEL", "x", "IF", last[1])):
+        with pytest.raises(redis.WatchError):
+            execute(("KV.DEL", "c"), failing)
+    assert execute(("KV.DEL", "a", "IF", last[1]), ("KV.DEL", "d", "IF", last[1])) == [1, 1]
     assert client.hkeys(name) == [b"c"]
 
 
@@ -131,9 +133,11 @@ def test_a_transaction_tells_missing_names_from_small_hashes(client, prefix):
     name, missing = f"{prefix}:h", f"{prefix}:missing"
     client.hset(name, "a", 1)
     _, version = client.execute_command("KV.GET", name, "a")
-    pipeline = client.pipeline().execute_command("KV.DEL", missing, "k").execute_command("KV.PUT", name, "b", 2)
-    deleted, _, error = pipeline.execute_command("KV.DEL", missing, "k", "IF", version).execute(raise_on_error=False)
-    assert deleted == 0 and str(error).startswith("CONDITION")
+    pipeline = client.pipeline().execute_command("KV.PUT", name, "c", 3)
+    with pytest.raises(redis.WatchError):
+        pipeline.execute_command("KV.DEL", missing, "k", "IF", version).execute()
+    deleted, _ = client.pipeline().execute_command("KV.DEL", missing, "k").execute_command("KV.PUT", name, "b", 2).execute()
+    assert deleted == 0
     assert client.hgetall(name) == {b"a": b"1", b"b": b"2"} and not client.exists(missing)
 
 
@@ -152,7 +156,7 @@ def test_reads_leave_a_small_hash_as_it_is(cluster, client, prefix):
     assert client.object("encoding", name) == b"listpack" and client.expire(name, 100)
 
 
-def test_conditions_read_from_a_small_hash_survive_its_conversion(client, prefix):
+def test_conditions_read_from_a_small_hash_survive_its_pages(client, prefix):
     name, execute = f"{prefix}:h", client.execute_command
     client.hset(name, mapping={"a": 1, "b": 2})
     _, old = execute("KV.GET", name, "a")
@@ -167,12 +171,12 @@ def test_conditions_read_from_a_small_hash_survive_its_conversion(client, prefix
     assert client.hgetall(name) == {b"a": b"4"}
 
 
-def test_the_owner_of_a_converted_hash_can_delete_it(cluster, client, say, prefix):
+def test_the_owner_of_a_hash_with_pages_can_delete_it(cluster, client, say, prefix):
     password = "a-long-enough-password"
     added = cluster.kvctl("user", "add", "app", "--password-file", "-", "--allow", f"{prefix}:*=read,write", input=password)
     assert added.returncode == 0, added.stderr
     wait_for(lambda: "app" in client.acl_users())
-    say(f"KV.CREATE :t -> OK; AUTH app {password} -> OK; HSET :h a 1 b 2 -> 2; KV.DEL :h a -> 1")
+    say(f"KV.CREATE :t -> OK; AUTH app {password} -> OK; HSET :h a 1 b {'v' * 40_000} -> 2; KV.DEL :h a -> 1")
     say('OBJECT ENCODING :h -> "hashtable"; KV.DROP :h -> NOPERM; DEL :h -> 1; EXISTS :h -> 0; DEL :t -> NOPERM')
     say(f"WATCH :n forbidden -> NOPERM; {INCREMENT}nil")
 
@@ -314,6 +318,7 @@ def test_multi_key_commands_work_above_the_limits_of_a_transaction(client, prefi
 def test_repeating_a_key_does_not_amplify_a_reply_beyond_the_limit(cluster, client, prefix):
     small, text, table, value = f"{prefix}:h", f"{prefix}:s", prefix, bytes(30_000)
     client.hset(small, "f", value)
+    client.execute_command("KV.CREATE", table)
     client.hset(table, "f", value)
     client.set(text, value)
     many = 3_000

@@ -49,6 +49,7 @@ def test_a_hash_grows_in_transactions_with_a_table(tmp_path):
     with running(Cluster(tmp_path / "cluster", "--groups", "1")) as cluster:
         cluster.wait_until_risen()
         client = cluster.redis(decode_responses=True)
+        client.execute_command("KV.CREATE", "totals")
         client.hset("totals", "fields", 0)
         for number in range(200):
             replies = client.pipeline().hset("cart:1", number, "v" * 2_000).hincrby("totals", "fields", 1).execute()

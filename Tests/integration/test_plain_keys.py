@@ -376,6 +376,7 @@ def test_all_commands_in_one_evaluated_transaction(port, protocol, prefix):
 
 def test_a_transaction_that_renames_cannot_use_a_table(client, prefix):
     source, target = f"{prefix}:a", f"{prefix}:b"
+    client.execute_command("KV.CREATE", prefix)
     client.hset(prefix, "k", "v")
     client.set(source, "1")
     with pytest.raises(redis.ResponseError, match="WRONGTYPE"):
@@ -406,10 +407,10 @@ def test_names_of_keys_and_tables_are_found_alike(client, prefix):
     keys = {f"{prefix}:{number}" for number in range(30)}
     hashes = {f"{prefix}:h{number}" for number in range(5)}
     client.mset(dict.fromkeys(keys, "v"))
+    # One of them is a table.
+    client.execute_command("KV.CREATE", f"{prefix}:h0")
     for name in hashes:
         client.hset(name, "k", "v")
-    # One of them is a table.
-    client.execute_command("KV.PUT", f"{prefix}:h0", "k", "v")
     before = client.dbsize()
     assert before >= 35
     for count in (3, 100):
@@ -425,6 +426,7 @@ def test_names_of_keys_and_tables_are_found_alike(client, prefix):
 
 
 def test_a_table_is_neither_overwritten_nor_expired(client, prefix):
+    client.execute_command("KV.CREATE", prefix)
     client.hset(prefix, "k", "v")
     client.set(f"{prefix}:s", "1")
     for call in (lambda: client.set(prefix, "1"), lambda: client.expire(prefix, 10),
@@ -456,6 +458,8 @@ def test_commands_behind_the_drop_of_a_table_take_effect_in_their_order(client, 
 @pytest.mark.parametrize("ending", ["", ":small"])
 def test_random_fields(client, prefix, ending):
     fields, name = {f"k{number}": f"v{number}" for number in range(10)}, prefix + ending
+    if not ending:
+        client.execute_command("KV.CREATE", name)
     client.hset(name, mapping=fields)
     assert {client.hrandfield(name) for _ in range(300)} == set(fields)
     assert sorted(client.hrandfield(name, 100)) == sorted(fields)
@@ -519,7 +523,7 @@ def test_fields_of_small_hashes_expire_one_by_one_and_with_their_hash(client, pr
 def test_names_that_no_table_may_have_are_those_of_small_hashes(client, name):
     assert client.hset(name, "k", "v") == 1 and client.hgetall(name) == {"k": "v"}
     with pytest.raises(redis.ResponseError, match="table name"):
-        client.execute_command("KV.PUT", name, "k", "v")
+        client.execute_command("KV.CREATE", name)
     assert client.execute_command("KV.GET", name, "k")[0] == "v"
     assert client.delete(name) == 1
 
@@ -571,16 +575,13 @@ def test_a_large_hash_that_is_deleted_stays_deleted(client, prefix):
     assert client.exists(*names) == 0 and client.keys(f"{prefix}:*") == []
 
 
-def test_own_commands_make_a_table_of_a_hash_that_does_not_expire(client, prefix):
+def test_own_commands_change_a_hash_in_place(client, prefix):
     name = f"{prefix}:h"
-    client.hset(name, mapping={"a": "1", "b": "2"})
+    client.hset(name, mapping={"a": "1", "b": "2", "c": "3"})
     client.expire(name, 100)
-    with pytest.raises(redis.ResponseError):
-        client.execute_command("KV.PUT", name, "a", "3")
-    assert client.hget(name, "a") == "1" and client.persist(name)
-    assert client.execute_command("KV.PUT", name, "a", "3")
-    assert client.hgetall(name) == {"a": "3", "b": "2"}
-    assert client.object("encoding", name) == "hashtable"
+    assert client.execute_command("KV.DEL", name, "c") == 1 and client.execute_command("KV.PUT", name, "a", "3")
+    assert client.hgetall(name) == {"a": "3", "b": "2"} and client.ttl(name) > 0
+    assert name not in client.execute_command("KV.TABLES")
 
 
 # Transactions
@@ -656,7 +657,7 @@ EXEC -> [9]
 
 def test_lists_are_no_part_of_a_transaction(port, prefix):
     with Connection(port) as connection:
-        connection.ask(f"HSET {prefix} k v")
+        connection.ask(f"KV.CREATE {prefix}")
         for command in (f"HGETALL {prefix}", "RANDOMKEY", "SUBSCRIBE a", "KV.CREATE t"):
             assert connection.ask("MULTI") == "OK"
             assert "before MULTI or after EXEC" in connection.ask(command)
@@ -664,6 +665,7 @@ def test_lists_are_no_part_of_a_transaction(port, prefix):
 
 
 def test_names_of_tables_are_looked_at_in_transactions(client, prefix):
+    client.execute_command("KV.CREATE", prefix)
     client.hset(prefix, "k", "v")
     pipeline = client.pipeline().ttl(prefix).pttl(prefix).exists(prefix).type(prefix).expiretime(prefix)
     assert pipeline.execute() == [-1, -1, 1, "hash", -1]
@@ -671,12 +673,13 @@ def test_names_of_tables_are_looked_at_in_transactions(client, prefix):
 
 @pytest.mark.timing
 def test_hashes_are_replaced_at_once(client, prefix):
-    """As programs do it, with names that would be those of tables otherwise."""
+    """As programs do it."""
     for name in (prefix, f"{prefix}:h"):
         for fields in ({"a": "1", "b": "2"}, {"c": "3"}):
             pipeline = client.pipeline().delete(name).hset(name, mapping=fields).expire(name, 100)
             assert pipeline.set(f"{name}:time", "now").execute()[1:] == [len(fields), True, True]
             assert client.hgetall(name) == fields and client.ttl(name) == 100
+    client.execute_command("KV.CREATE", f"{prefix}t")
     client.hset(f"{prefix}t", "a", "1")
     with pytest.raises(redis.ResponseError, match="before MULTI"):
         client.pipeline().delete(f"{prefix}t").hset(f"{prefix}t", "b", "2").execute()

@@ -30,6 +30,7 @@ def client(cluster, request):
 @pytest.fixture
 def table(client):
     name = f"proto{next(names)}"
+    client.execute_command("KV.CREATE", name)
     yield name
     client.delete(name)
 
@@ -213,6 +214,7 @@ def test_tables_are_made_described_and_dropped(client):
 def test_a_table_made_anew_is_empty(client, table):
     client.hset(table, "k", "v")
     assert client.delete(table, table, "never") == 1
+    client.execute_command("KV.CREATE", table)
     assert client.hset(table, "k", "w") == 1
     assert client.hgetall(table) == {b"k": b"w"}
 
@@ -258,7 +260,7 @@ def test_sizes_up_to_the_limit(client, table):
 
 @pytest.mark.parametrize("name", ["", "_system", "with space", "n" * 129, "caf\u00e9"])
 def test_bad_table_names_are_refused(client, name):
-    assert "table name" in error_of(lambda: client.execute_command("KV.PUT", name, "k", "v"))
+    assert "table name" in error_of(lambda: client.execute_command("KV.CREATE", name))
 
 
 @pytest.mark.parametrize("command", [

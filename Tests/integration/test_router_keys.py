@@ -16,6 +16,9 @@ from test_client_sessions import is_error
 from test_redis_protocol import read_reply
 from test_router import Router, encode, error_of, read_until
 
+# A write of this value fits no small hash, so it needs a table.
+LARGEST = b"v" * (1 << 20)
+
 
 @pytest.fixture
 def fake():
@@ -57,7 +60,7 @@ def test_the_first_write_makes_the_table_of_names(fake, router):
     assert fake.table_requests == 1 and list(fake.tables) == [NAMES]
     # To clients it has no name, and its name is free for a key.
     assert client.execute_command("KV.TABLES") == [] and client.hget(NAMES, "a") is None
-    assert "table name" in error_of(lambda: client.execute_command("KV.PUT", NAMES, "a", "1"))
+    assert "table name" in error_of(lambda: client.execute_command("KV.CREATE", NAMES))
     assert "no such table" in error_of(lambda: client.execute_command("KV.DROP", NAMES))
     assert client.set(NAMES, "2") and client.get(NAMES) == b"2"
     assert client.hgetall("_other") == {} and sorted(client.keys()) == [b"_keys", b"a"]
@@ -175,16 +178,15 @@ def test_a_client_watches_no_more_than_a_transaction_holds(fake, router, names):
     assert [answer.split()[0] for answer in answers[:5]] == [b"+OK"] * 3 + [b"-TOOLARGE"] * 2
 
 
-def test_a_transaction_waits_for_its_tables(fake, router, names):
+def test_a_transaction_waits_for_the_table_of_names(fake, router):
     client = router.redis()
     pipeline = client.pipeline()
     for number in range(5):
         pipeline.execute_command("KV.PUT", f"t{number}", "k", number)
     pipeline.hget("missing", "k")
-    # They are made one after the other; here each lies in the first group.
     *sequencers, missing = pipeline.execute()
     assert [len(sequencer) for sequencer in sequencers] == [34] * 5 and missing is None
-    assert fake.table_requests == 5 and client.hget("t4", "k") == b"4"
+    assert list(fake.tables) == [NAMES] and client.hget("t4", "k") == b"4"
 
 
 def test_a_transaction_makes_small_hashes_only(fake, router, names):
@@ -450,24 +452,23 @@ def test_a_hash_goes_on_when_no_table_is_made_of_it(fake, router, names):
     for number in range(200):
         assert client.hset("user:1", number, "v" * 1_000) == 1
     assert client.hlen("user:1") == 200 and asked == [4]
-    assert error_of(lambda: client.execute_command("KV.DEL", "user:1", "1")) == (
+    assert error_of(lambda: client.execute_command("KV.PUT", "user:1", "1", LARGEST)) == (
         "there are enough tables")
 
 
-def test_only_own_writes_make_a_table_of_a_small_hash(fake, router, names):
+def test_own_commands_make_no_table_of_a_small_hash(fake, router, names):
     client = router.redis()
     for number, line in enumerate(("KV.GET a", "KV.PUT a 2", "KV.DEL a", "KV.LIST")):
         name = f"user:{number}"
         client.hset(name, mapping={"a": "1", "b": "2"})
         command, *words = line.split()
         assert client.execute_command(command, name, *words)
-        assert (name in fake.tables) == (command in ("KV.PUT", "KV.DEL")) and client.hget(name, "b") == b"2"
+        assert name not in fake.tables and client.hget(name, "b") == b"2"
     client.hset("_user", "a", "1")
-    assert "table name" in error_of(lambda: client.execute_command("KV.DEL", "_user", "a"))
+    assert client.execute_command("KV.DEL", "_user", "a") == 1
 
 
-def test_conditional_writes_keep_a_hash_small_before_format_version_6(fake, router, names):
-    """There a conversion would change the sequencer that KV.GET has answered."""
+def test_conditional_writes_keep_a_hash_small(fake, router, names):
     client = router.redis()
     execute = client.execute_command
     client.hset("user:1", mapping={"a": "1", "b": "2"})
@@ -487,14 +488,11 @@ def test_a_hash_that_is_deleted_before_it_becomes_a_table_is_gone(fake, router, 
         fake._table = answer
         del fake.records[fake.tables[NAMES][2][0][0]][b"user:1"]
         answer(writer, reader)
-    client.hset("user:1", "a", "1")
+    client.hset("user:1", "a", "v" * 40_000)
     fake._table = delete_first
-    assert client.execute_command("KV.DEL", "user:1", "a") == 0 and not client.exists("user:1")
-    assert client.execute_command("KV.GET", "user:1", "a") is None
-    client.hset("user:1", "a", "1")
-    fake._table = delete_first
-    assert client.execute_command("KV.PUT", "user:1", "b", "2")
-    assert client.hgetall("user:1") == {b"b": b"2"}
+    # So much more waits for the conversion.
+    assert client.execute_command("KV.PUT", "user:1", "b", "v" * 300_000)
+    assert client.hkeys("user:1") == [b"b"] and "user:1" not in fake.tables
 
 
 def refuse_once(fake, code, reason):
@@ -512,7 +510,8 @@ def test_a_hash_becomes_a_table_though_another_client_wanted_an_empty_one(fake, 
     client = router.redis()
     client.hset("user:1", "a", "1")
     refuse_once(fake, fake_cluster.TABLE_EXISTS, "there is a hash of that name")
-    assert client.execute_command("KV.DEL", "user:1", "a") == 1 and "user:1" in fake.tables
+    assert client.execute_command("KV.PUT", "user:1", "b", LARGEST) and "user:1" in fake.tables
+    assert client.hget("user:1", "a") == b"1"
 
 
 def drop_unheard(fake, client):
@@ -719,4 +718,4 @@ def test_a_key_is_deleted_for_whose_name_a_table_waits(fake, router, names):
 
 def test_a_table_is_made_though_another_client_wanted_one_of_a_hash_that_is_gone(fake, router, names):
     refuse_once(fake, fake_cluster.TABLE_NOT_FOUND, "there is no hash of that name")
-    assert router.redis().execute_command("KV.PUT", "user:1", "a", "1") and "user:1" in fake.tables
+    assert router.redis().execute_command("KV.PUT", "user:1", "a", LARGEST) and "user:1" in fake.tables

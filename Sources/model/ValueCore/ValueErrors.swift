@@ -8,7 +8,9 @@ extension DatabaseError {
         .wrongKind, "Operation against a key holding the wrong kind of value")
 
     /// The error for creating a table under a name that an existing hash has.
-    public static let isHash = DatabaseError(.tableExists, "there is a hash of that name")
+    public static let isHash = DatabaseError(
+        .tableExists,
+        "there is a hash of that name: choose another name, or RENAME or DEL the hash first")
 
     /// The error for treating a paged hash as an inline hash, as a `RecordUpdate` of fields does. Only Redis commands
     /// that the leader evaluates can read its pages.

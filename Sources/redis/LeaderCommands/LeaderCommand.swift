@@ -53,6 +53,10 @@ public final class Evaluation {
     public internal(set) var hasGrownHash = false
     /// The inline hash that the command has left large enough to become a table, if any.
     var largeHash: ProgramResult.LargeHash?
+    /// See `Program.sequencerPlaceholder`.
+    var sequencerPlaceholder: Sequencer?
+    /// The records as they were before the transaction, for reading. Nil until a transaction reaches a conditional write.
+    var transactionStart: (any RecordStore)?
 
     public init(
         store: any RecordStore, version: RESPVersion, largeHashes: LargeHashes = .paged,

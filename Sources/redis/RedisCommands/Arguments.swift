@@ -16,9 +16,7 @@ extension DatabaseError {
         .invalidRequest, "invalid cursor: start again from 0")
     public static let keyIsTable = DatabaseError(
         .wrongKind,
-        DatabaseError.wrongKind.message + ": it is a table, which DEL drops with all its records"
-            + ". For hashes that can expire, use a database other than 0, or set tables.implicit"
-            + " to false on the routers")
+        DatabaseError.wrongKind.message + ": it is a table, which DEL drops with all its records")
 
     public static func wrongArity(_ name: String) -> DatabaseError {
         DatabaseError(.invalidRequest, "wrong number of arguments for '\(name)' command")

@@ -44,10 +44,6 @@ public enum RouterMain {
                 + " or is answered with an error and"
                 + " closed."),
         Setting(
-            "tables.implicit", .boolean, default: "true", reloads: true,
-            help: "In database 0, store a new hash as a table if its key has no colon. If off, no"
-                + " hash becomes a table by itself. Use the same value on all routers."),
-        Setting(
             "hashes.convert", .boolean, default: "false", reloads: true,
             help: "In database 0, convert a hash above 32 KiB to a table instead of storing it in"
                 + " pages. Set it on all routers before finalizing format version 6: such a router"
@@ -189,7 +185,6 @@ extension RouterOptions {
     /// Applies the settings that can be reloaded.
     mutating func follow(_ settings: Settings) {
         core.clientsMax = settings.integer("clients.max")
-        core.createsImplicitTables = settings.boolean("tables.implicit")
         core.convertsLargeHashes = settings.boolean("hashes.convert")
         core.loginTimeout = settings.duration("clients.login-timeout")
         core.inputBytesMax = settings.integer("clients.input-max")

@@ -72,7 +72,7 @@ import Testing
     @Test func aSplitDatabaseTakesOnlyAnInlineHash() throws {
         let cluster = try SimulatedCluster.start()
         defer { cluster.shutDown() }
-        try cluster.say("SET a 1, HSET t f v, SELECT 1, \(fillHash(900))")
+        try cluster.say("SET a 1, KV.CREATE t, HSET t f v, SELECT 1, \(fillHash(900))")
         try cluster.fillList("l", database: 1)
         try cluster.admin(API.Split(table: "_keys", at: "m"))
         try cluster.waitUntilSettled()
@@ -160,7 +160,7 @@ import Testing
         try cluster.fillList("l", database: 1)
         let controller = try #require(cluster.activeController)
         cluster.block(from: controller, to: cluster.routers[0])
-        try cluster.expect("HSET t f v", "1", router: 1)
+        try cluster.expect("KV.CREATE t, HSET t f v", "OK 1", router: 1)
         cluster.world.schedule(after: .milliseconds(100)) { cluster.healNetwork() }
         try cluster.expect(
             "SELECT 1, COPY l t DB 0, SELECT 0, DEL t, SELECT 1, COPY l t DB 0",

@@ -13,6 +13,9 @@ func commands(_ script: String) -> [[String]] {
     script.split(separator: ",").map { $0.split(separator: " ").map(String.init) }
 }
 
+/// A write of this value fits no inline hash.
+let largestValue = String(repeating: "v", count: Limits.valueBytesMax)
+
 extension RESPReply {
     /// Errors are reduced to their code.
     var brief: String {

@@ -14,7 +14,8 @@ import Testing
     init() throws {
         cluster = try .start(
             ClusterConfiguration(smallLimits: true, routerSettings: ["request.deadline": "20s"]))
-        try cluster.say("SET k 0, HSET t f v, SELECT 1, SET k 1, SELECT 2, SET k 2, SET l 2")
+        try cluster.say(
+            "SET k 0, KV.CREATE t, HSET t f v, SELECT 1, SET k 1, SELECT 2, SET k 2, SET l 2")
         try cluster.admin(API.ChangeUser(name: "default", isNew: true))
     }
 

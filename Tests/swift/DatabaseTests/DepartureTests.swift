@@ -69,7 +69,7 @@ import Testing
     func aDeletionDoesNotWaitForAControllerAlone(command: String, hasLeft: Bool) throws {
         let cluster = try SimulatedCluster.start(Self.patient)
         defer { cluster.shutDown() }
-        try cluster.say("SET k v, HSET t f v")
+        try cluster.say("SET k v, KV.CREATE t, HSET t f v")
         try cluster.withoutControllers {
             let pending = try PendingPipeline(command, cluster)
             if hasLeft { pending.client.close() }

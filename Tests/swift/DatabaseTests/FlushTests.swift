@@ -11,7 +11,8 @@ import Testing
     @Test func aFlushSparesTablesAndOtherDatabases() throws {
         let cluster = try SimulatedCluster.start()
         defer { cluster.shutDown() }
-        try cluster.say("MSET a 1 z 1, HSET h:1 f v, HSET b f v, HSET t f v, SELECT 1, SET a 1")
+        try cluster.say("KV.CREATE b, KV.CREATE t")
+        try cluster.say("MSET a 1 z 1, HSET h f v, HSET b f v, HSET t f v, SELECT 1, SET a 1")
         try cluster.admin(API.Split(table: "_keys", at: "m"))
         try cluster.waitUntilSettled()
         try cluster.expect("FLUSHDB NOW, MULTI, FLUSHDB, EXEC, GET a", "ERR OK ERR EXECABORT 1")
@@ -85,7 +86,7 @@ import Testing
         let cluster = try SimulatedCluster.start(configuration)
         defer { cluster.shutDown() }
         try cluster.declareSharded(2)
-        try cluster.say("HSET table f v")
+        try cluster.say("KV.CREATE table, HSET table f v")
         let operators = Operators(cluster) { ("_keys", "k\($0.below(10))") }
         var random = SeededRandom(seed: seed)
         // By database: keys that must exist, and those that must not.

@@ -49,21 +49,16 @@ import Testing
         #expect(reply.hasSuffix(try cluster.say("KV.GET h:1 n") + "]"))
     }
 
-    /// The name is not valid for a table, so the condition cannot convert the hash.
-    @Test func aFailedConditionNamesTheSequencerOfItsTransaction() throws {
+    /// In a split `_keys`, KV.PUT cannot give the hash pages.
+    @Test(arguments: ["KV.PUT h:1 n 1", "MULTI, KV.PUT h:1 n 1, EXEC"])
+    func aPutReturnsTheSequencerOfItsHash(script: String) throws {
         let cluster = try start(.highest)
         defer { cluster.shutDown() }
         try cluster.admin(API.Split(table: "_keys", at: "m", to: "none"))
         try cluster.waitUntilSettled()
-        try cluster.say("HSET é:1 n 0")
-        func stored() throws -> Substring {
-            try #require(cluster.say("KV.GET é:1 n").firstMatch(of: #/[0-9a-f]{16}-[0-9a-f-]{17}/#))
-                .output
-        }
-        let script = "MULTI, HSET é:1 n 1, KV.DEL é:1 n IF \(try stored()), EXEC"
-        let reply = try cluster.pipeline(commands(script), on: cluster.connect()).last
-        let failure = try #require(reply?.elements?.last)
-        #expect(try "\(failure)".contains(stored()))
+        let reply = try cluster.say(script)
+        let written = try #require(reply.firstMatch(of: #/[0-9a-f]{16}-[0-9a-f-]{17}/#)).output
+        try cluster.expect("KV.GET h:1 n, OBJECT ENCODING h:1", "[1 \(written)] listpack")
     }
 
     /// A quorum read is logged, and so meets the unapplied writes of other clients. Each value has one sequencer.

@@ -49,7 +49,7 @@ import Testing
     @Test func tablesAreListedUntilTheyAreDropped() throws {
         let cluster = try SimulatedCluster.start()
         defer { cluster.shutDown() }
-        try cluster.say("SET a 1, HSET t f v, HSET u f v")
+        try cluster.say("SET a 1, KV.CREATE t, KV.CREATE u, HSET t f v, HSET u f v")
         #expect(try cluster.eval(Self.scanAll, "0 TYPE hash").brief == "[t u]")
         try cluster.expect("DEL t, MULTI, KEYS *, DBSIZE, EXEC", "1 OK QUEUED QUEUED [[a u] 2]")
     }

@@ -19,9 +19,8 @@ import Testing
         return "HSET \(key) " + names(0..<count).map { "\($0) \(value)" }.joined(separator: " ")
     }
 
-    @Test(arguments: ["true", "false"]) func sizeTakesNoCommandAway(implicitTables: String) throws {
-        let cluster = try SimulatedCluster.start(
-            ClusterConfiguration(routerSettings: ["tables.implicit": implicitTables]))
+    @Test func sizeTakesNoCommandAway() throws {
+        let cluster = try SimulatedCluster.start()
         defer { cluster.shutDown() }
         try cluster.expect(Self.fill("h:1"), "400")
         try cluster.run(for: .seconds(2))
@@ -183,7 +182,7 @@ import Testing
         defer { cluster.shutDown() }
         try cluster.say(Self.fill("h:1") + ", PEXPIRE h:1 20")
         try cluster.run(for: .milliseconds(30))
-        try cluster.say("MULTI, KV.PUT h:1 a 1, EXEC")
+        try cluster.say("KV.CREATE h:1, HSET h:1 a 1")
         try cluster.expect("KV.TABLES, HLEN h:1", "[h:1] 1")
     }
 
@@ -230,13 +229,15 @@ import Testing
     }
 
     @Test(arguments: 1...UInt64(5)) func aPipelineFollowsItsHashIntoATable(seed: UInt64) throws {
-        let cluster = try SimulatedCluster.start(ClusterConfiguration(seed: seed, routers: 2))
+        let cluster = try SimulatedCluster.start(
+            ClusterConfiguration(seed: seed, routers: 2, routerSettings: ["hashes.convert": "true"])
+        )
         defer { cluster.shutDown() }
-        try cluster.say("HSET h:1 n 0, HSET other f v")
+        try cluster.say("HSET h:1 n 0, KV.CREATE other, HSET other f v")
         let (client, converter) = (cluster.connect(), cluster.connect(router: 1))
         defer { converter.close() }
         var converted: [RESPReply]?
-        converter.send([["KV.PUT", "h:1", "p", "1"]]) { converted = $0 }
+        converter.send([["KV.PUT", "h:1", "p", largestValue]]) { converted = $0 }
         var count = 0
         repeat {
             try cluster.expect(
@@ -255,7 +256,7 @@ import Testing
     @Test func tablesAndHashesShareRoundTrips() throws {
         let cluster = try SimulatedCluster.start()
         defer { cluster.shutDown() }
-        try cluster.say("HSET index f v, HSET h:0 f v")
+        try cluster.say("KV.CREATE index, HSET index f v, HSET h:0 f v")
         func duration(_ count: Int) throws -> Nanoseconds {
             let start = cluster.world.now
             try cluster.say(

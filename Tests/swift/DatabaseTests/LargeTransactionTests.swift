@@ -42,7 +42,7 @@ import Testing
     @Test func tablesKeepTheirLimits() throws {
         let cluster = try SimulatedCluster.start()
         defer { cluster.shutDown() }
-        try cluster.say("HSET t f v")
+        try cluster.say("KV.CREATE t, HSET t f v")
         let fields = ["HSET", "t"] + (0..<4_100).flatMap { ["f\($0)", "v"] }
         #expect(try exec([fields], database: 0, on: cluster).brief == "TOOLARGE")
         #expect(try exec([["SET", "a", "1"], fields], database: 0, on: cluster).isError)
@@ -78,7 +78,7 @@ import Testing
         let cluster = try SimulatedCluster.start(
             ClusterConfiguration(controllerSettings: ["groups.initial": "1"]))
         defer { cluster.shutDown() }
-        try cluster.say("HSET t f v")
+        try cluster.say("KV.CREATE t, HSET t f v")
         let commands = Array(repeating: ["INCR", "n"], count: 10_000) + [["HGET", "t", "f"]]
         let reply = try exec(commands, database: 0, on: cluster)
         let replies = try #require(reply.elements, "\(reply)").map(\.brief)

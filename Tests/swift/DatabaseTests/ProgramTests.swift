@@ -54,6 +54,7 @@ import Testing
     @Test func tablesAreNoCollections() throws {
         let cluster = try SimulatedCluster.start()
         defer { cluster.shutDown() }
+        try cluster.say("KV.CREATE t")
         try cluster.expect(
             "HSET t f v, RPUSH a 1, RPUSH t x, RPUSH a 2, MULTI, RPUSH a 3, HSET t f w, EXEC, HGET t f",
             "1 1 WRONGTYPE 2 OK QUEUED QUEUED WRONGTYPE v")

@@ -66,7 +66,7 @@ extension SimulatedCluster {
     func aCommandThatWaitsForALeaderIsCheckedAgain(script: String, replies: String) throws {
         let cluster = try SimulatedCluster.startWithUser()
         defer { cluster.shutDown() }
-        try cluster.say("SET k v, HSET t f v")
+        try cluster.say("SET k v, KV.CREATE t, HSET t f v")
         var pending: PendingPipeline?
         try cluster.withoutNodes {
             pending = try PendingPipeline(script, cluster)

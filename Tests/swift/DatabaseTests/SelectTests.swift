@@ -35,6 +35,7 @@ import Testing
     }
 
     @Test func readsCreateNoDatabaseAndSeeNoTables() throws {
+        try cluster.say("KV.CREATE t")
         try cluster.expect(
             "HSET t f v, SELECT 2, EXISTS t, HGET t f, HGETALL t, DEL t, KEYS *, SCAN 0, DBSIZE, RANDOMKEY, KV.TABLES, FLUSHDB",
             "1 OK 0 nil [] 0 [] [0 []] 0 nil [] OK")
@@ -42,7 +43,7 @@ import Testing
     }
 
     @Test func hashesOutsideDatabaseZeroNeverBecomeTables() throws {
-        try cluster.expect("HSET t f table, EXPIRE t 99", "1 WRONGTYPE")
+        try cluster.expect("KV.CREATE t, HSET t f table, EXPIRE t 99", "OK 1 WRONGTYPE")
         let large = String(repeating: "x", count: 100_000)
         try cluster.expect(
             "SELECT 1, HSET t f \(large), HSET u f \(large), HSET u g \(large)", "OK 1 1 1")
@@ -57,7 +58,8 @@ import Testing
         try cluster.expect(
             "SET k v, COPY k k DB 0, COPY k k DB 16, COPY k k DB 4, COPY k k DB 4, MOVE k 4, SELECT 4, GET k",
             "OK ERR ERR 1 0 ERR OK v")
-        try cluster.expect("HSET t f v, SELECT 4, COPY k t DB 0 REPLACE", "1 OK WRONGTYPE")
+        try cluster.expect(
+            "KV.CREATE t, HSET t f v, SELECT 4, COPY k t DB 0 REPLACE", "OK 1 OK WRONGTYPE")
         try cluster.expect(
             "MULTI, SELECT 0, SELECT 4, SET k w, EXEC, GET k", "OK QUEUED ERR QUEUED EXECABORT v")
         try cluster.expect(
@@ -100,9 +102,8 @@ import Testing
         #expect(![slot(""), slot("b")].contains(slot("{}{b}")))
     }
 
-    @Test func implicitTablesCanBeTurnedOff() throws {
-        let cluster = try SimulatedCluster.start(
-            ClusterConfiguration(routerSettings: ["tables.implicit": "false"]))
+    @Test func aGrowingHashStaysAHash() throws {
+        let cluster = try SimulatedCluster.start()
         defer { cluster.shutDown() }
         for field in 0..<3 {
             try cluster.say("HSET h \(field) \(String(repeating: "x", count: 100_000))")

@@ -15,11 +15,10 @@ import Testing
 
     /// `_keys` is split at `m`. Its shards and the table `t` are in one group.
     private func start(
-        _ version: FormatVersion = .highest, seed: UInt64 = 1, settings: [String: String] = [:]
+        _ version: FormatVersion = .highest, seed: UInt64 = 1
     ) throws -> SimulatedCluster {
         var configuration = ClusterConfiguration(
-            seed: seed, routers: 2, controllerSettings: ["groups.initial": "1"],
-            routerSettings: settings)
+            seed: seed, routers: 2, controllerSettings: ["groups.initial": "1"])
         configuration.controllerOptions.initialFormat = version
         let cluster = try SimulatedCluster.start(configuration)
         try cluster.say("KV.CREATE t, SET k v")
@@ -90,7 +89,9 @@ import Testing
         try cluster.say("HSET a:1 n 0, HSET z:1 n 0")
         let (client, converter) = (cluster.connect(), cluster.connect(router: 1))
         defer { converter.close() }
-        converter.send(commands("KV.PUT z:1 n 0 IF ABSENT, KV.PUT a:1 n 0 IF ABSENT")) { _ in }
+        converter.send(["z:1", "a:1"].map { ["KV.PUT", $0, "n", largestValue, "IF", "ABSENT"] }) {
+            _ in
+        }
         var count = 0
         repeat {
             let (one, two) = (count + 1, count + 2)
@@ -105,14 +106,13 @@ import Testing
         try cluster.expect("KV.TABLES", "[a:1 t z:1]")
     }
 
-    @Test(arguments: versions) func aHashStaysInlineWithoutImplicitTables(version: FormatVersion)
-        throws
-    {
-        let cluster = try start(version, settings: ["tables.implicit": "false"])
+    @Test(arguments: versions) func aHashWithATTLStaysInline(version: FormatVersion) throws {
+        let cluster = try start(version)
         defer { cluster.shutDown() }
         let value = String(repeating: "v", count: 400_000)
-        for field in ["a", "b"] {
-            try cluster.expect("HSET z:1 \(field) \(value)", "1")
+        try cluster.say("HSET z:1 a 1, EXPIRE z:1 999")
+        for (field, added) in [("a", "0"), ("b", "1")] {
+            try cluster.expect("HSET z:1 \(field) \(value)", added)
             try cluster.run(for: .seconds(2))
         }
         try cluster.expect(

@@ -25,7 +25,8 @@ import Testing
             seed: seed, routers: 2, smallLimits: true, controllerSettings: ["groups.initial": "1"])
         configuration.controllerOptions.initialFormat = version
         let cluster = try SimulatedCluster.start(configuration)
-        try cluster.say("HSET t n 0, HSET h:1 n 0" + (isPaged ? ", " + Self.fill() : ""))
+        try cluster.say(
+            "KV.CREATE t, HSET t n 0, HSET h:1 n 0" + (isPaged ? ", " + Self.fill() : ""))
         return cluster
     }
 
@@ -40,11 +41,11 @@ import Testing
         try cluster.expect(
             """
             MULTI, HINCRBY h:1 n 2, HSET t a 1 b x, SET s v, HINCRBY t b 1, PING, HMGET t a n, \
-            KV.PUT t a 2 IF ABSENT, INCR s, TYPE t, HGET h:1 n, EXPIRE h:1 99, EXEC, \
+            HSETNX t a 2, INCR s, TYPE t, HGET h:1 n, EXPIRE h:1 99, EXEC, \
             HGET t b, GET s, TTL h:1
             """,
             "OK" + String(repeating: " QUEUED", count: 11)
-                + " [2 2 OK ERR PONG [1 0] CONDITION ERR hash 2 1] x v 99")
+                + " [2 2 OK ERR PONG [1 0] 0 ERR hash 2 1] x v 99")
         try cluster.expect(
             "MULTI, KV.DEL h:1 n, HDEL t n, DEL h:1, EXEC, EXISTS h:1, KV.TABLES",
             "OK QUEUED QUEUED QUEUED [1 1 \(isPaged ? 1 : 0)] 0 [t]")
@@ -137,8 +138,7 @@ import Testing
         try cluster.expect("MULTI, \(command), HGET t n, EXEC", "OK QUEUED QUEUED ERR")
     }
 
-    /// The new table of the `KV.` command makes the transaction run without pages, so the large write cannot succeed.
-    @Test func aPlanDoesNotCommitWithoutAWriteThatIsTooLargeForIt() throws {
+    @Test func aTransactionAcrossGroupsAppliesNothing() throws {
         let cluster = try start(isPaged: false)
         defer { cluster.shutDown() }
         try cluster.admin(API.Move(shard: cluster.shards(of: 0)[0].id.rawValue, to: "new"))
@@ -167,7 +167,6 @@ import Testing
             "\(script), KV.TABLES, EXPIRE h:1 99", "OK QUEUED QUEUED QUEUED [2 0 2] [t] 1")
     }
 
-    /// The `KV.` command makes the transaction run again without pages, because no hash needs them.
     @Test func overwritesMakeNoTable() throws {
         let cluster = try start(isPaged: false)
         defer { cluster.shutDown() }
@@ -176,19 +175,14 @@ import Testing
         try cluster.expect("KV.TABLES, HSTRLEN h:1 f0, EXPIRE h:1 99", "[t] 20000 1")
     }
 
-    /// Earlier releases accept it. As records its fields stay below 4 MiB, but not as pages, which may have more only
-    /// from format version 7.
-    @Test(arguments: [(FormatVersion.sixth, "[h:1 t]"), (.seventh, "[t]")])
-    func aTransactionAboveTheLimitsOfPagesConvertsAnInlineHash(
-        version: FormatVersion, tables: String
-    )
-        throws
-    {
+    /// The pages of its fields exceed 4 MiB, which is allowed only from format version 7.
+    @Test(arguments: [(FormatVersion.sixth, "TOOLARGE"), (.seventh, "[1 3800]")])
+    func aLargeTransactionConvertsNoHash(version: FormatVersion, reply: String) throws {
         let cluster = try start(isPaged: false, at: version)
         defer { cluster.shutDown() }
         try cluster.expect(
             "MULTI, HINCRBY t n 1, \(Self.fill(3_800, bytes: 1_030)), EXEC, KV.TABLES",
-            "OK QUEUED QUEUED [1 3800] \(tables)")
+            "OK QUEUED QUEUED \(reply) [t]")
     }
 
     /// It rewrites 4.5 MB of hashes, which is more than its request may have.
@@ -197,7 +191,7 @@ import Testing
             ClusterConfiguration(controllerSettings: ["groups.initial": "1"]))
         defer { cluster.shutDown() }
         let (keys, value) = ((0..<150).map { "h:\($0)" }, String(repeating: "v", count: 30_000))
-        try cluster.say("HSET t n 0")
+        try cluster.say("KV.CREATE t, HSET t n 0")
         for key in keys { try cluster.say("HSET \(key) v \(value)") }
         let increments = (["t"] + keys).map { "HINCRBY \($0) n 1" }
         let reply = try cluster.say("MULTI, \(increments.joined(separator: ", ")), EXEC")
@@ -301,13 +295,14 @@ import Testing
         #expect(count - before < 20)
     }
 
-    @Test func aTableThatIsMissingFromTheMapIsFoundInAnotherGroup() throws {
+    @Test func aTransactionFindsATableThatIsMissingFromTheMap() throws {
         let cluster = try start(isPaged: false)
         defer { cluster.shutDown() }
-        try cluster.admin(API.Move(shard: cluster.shards(of: 0)[0].id.rawValue, to: "new"))
-        try cluster.waitUntilSettled()
+        cluster.block(from: try #require(cluster.activeController), to: cluster.routers[0])
+        try cluster.expect("KV.CREATE u", "OK", router: 1)
+        cluster.world.schedule(after: .milliseconds(100)) { cluster.healNetwork() }
         try cluster.say("MULTI, KV.PUT t a 1, KV.PUT u a 1, EXEC")
-        try cluster.expect("KV.TABLES", "[t u]")
+        try cluster.expect("KV.TABLES, HGET t a, HGET u a", "[t u] 1 1", router: 1)
     }
 
     @Test(arguments: 1...UInt64(6)) func countersStayEqualThroughFailovers(seed: UInt64) throws {

@@ -67,9 +67,9 @@ import Testing
         let cluster = try start(version)
         defer { cluster.shutDown() }
         let shop = try logIn("shop", to: cluster)
-        try cluster.say("KV.CREATE explicit, KV.PUT implicit k v", on: shop)
+        try cluster.say("KV.CREATE table, KV.PUT hash k v", on: shop)
         let created = try #require(cluster.core).tables.records.elements.filter { $0.creator != 0 }
-        #expect(created.map(\.name) == (version == .seventh ? ["explicit", "implicit"] : []))
+        #expect(created.map(\.name) == (version == .seventh ? ["table"] : []))
     }
 
     @Test func loadedScriptsOutlastAnotherUsersFlood() throws {

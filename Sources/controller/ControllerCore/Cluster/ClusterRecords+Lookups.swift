@@ -42,12 +42,6 @@ extension ClusterRecords {
 
     func activeTable(named name: String) throws(DatabaseError) -> Table {
         guard let id = tables.id(named: name) else {
-            guard !name.contains(":") else {
-                throw DatabaseError(
-                    .tableNotFound,
-                    "there is no table named \(name); an inline hash becomes a table when one of "
-                        + "its fields is written with KV.PUT")
-            }
             let known = tables.elements.filter { $0.state == .active }.prefix(20).map(\.name)
             throw DatabaseError(
                 .tableNotFound,
@@ -55,6 +49,7 @@ extension ClusterRecords {
                     + (known.isEmpty
                         ? "; the cluster has no tables"
                         : "; there are \(known.joined(separator: ", "))")
+                    + ". An ordinary hash is not a table; tables come from kvctl table create"
             )
         }
         guard let table = tables[id], tables.isActive(id) else {

@@ -162,7 +162,6 @@ extension SettingsCatalog {
         Setting("controllers", .addressList, help: ""),
         Setting("request.deadline", .duration(Nanoseconds(100000000)...Nanoseconds(600000000000)), default: "5s", reloads: true, alias: "request.timeout", help: ""),
         Setting("clients.max", .integer(1...1000000), default: "10000", reloads: true, help: ""),
-        Setting("tables.implicit", .boolean, default: "true", reloads: true, help: ""),
         Setting("hashes.convert", .boolean, default: "false", reloads: true, help: ""),
         Setting("clients.login-timeout", .duration(Nanoseconds(1000000000)...Nanoseconds(3600000000000)), default: "10s", reloads: true, help: ""),
         Setting("clients.input-max", .bytes(1048576...1099511627776), default: "512MiB", reloads: true, help: ""),

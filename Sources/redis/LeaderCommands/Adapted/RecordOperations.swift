@@ -1,8 +1,7 @@
 // Interprets a `StoreOperation` on the fields of a hash as if they were the records of a table.
 //
-// Routers send reads for any hash, and writes for paged hashes. A write meets a key of another form only in a
-// transaction, or because the key has changed meanwhile. It then gives the key pages too, except for a deletion in a
-// program that keeps hashes inline.
+// KV.PUT gives the hash pages, so that each field has its own sequencer. Where hashes must stay inline, their fields
+// share one.
 
 import CollectionCore
 import KVBase
@@ -45,7 +44,7 @@ struct RecordOperations {
     private var store: any RecordStore { evaluation.store }
 
     private func get(_ request: GetRequest) throws(DatabaseError) {
-        let field = try namedField()
+        let field = try namedField(in: store)
         var result = StoreResult(exists: field != nil)
         if request.stalenessMax != nil { result.staleness = .zero }
         guard let field else { return try reply(result) }
@@ -103,36 +102,59 @@ struct RecordOperations {
     private func write(_ value: UnsafeRawBufferPointer?, _ options: RecordWriteOptions)
         throws(DatabaseError)
     {
+        // The read comes first, since the key may name a table that accepts a context.
+        let field = try namedField(in: store)
         guard options.context == nil else { throw .contextNotSupported }
-        let isPlainDeletion = value == nil && evaluation.largeHashes == .inline
-        guard store.allowsPages || isPlainDeletion else {
-            throw DatabaseError(.overloaded, "the database was split meanwhile; try again")
-        }
-        let field = try namedField()
-        if let expected = options.expected {
-            let found = try field.map(sequencer(of:)) ?? .zero
-            guard found == expected else { throw .conditionFailed(found: found) }
-        }
+        if let expected = options.expected { try check(field, has: expected) }
         var result = StoreResult(exists: field != nil)
         result.acks = options.acks.map { $0 == .all ? .all : .majority }
-        guard value != nil || result.exists else { return try reply(result) }
-        if isPlainDeletion {
-            _ = try HashWriter(key: key, evaluation: evaluation)
-                .update([FieldUpdate(command[2], ValueUpdate(.remove))])
-            return try reply(result)
-        }
-        var hash = try open()
         if let value {
-            result.sequencer = try hash.put(value, as: command.slice(2))
-        } else {
-            _ = try hash.apply(FieldUpdate(command[2], ValueUpdate(.remove)))
+            result.sequencer = try put(value)
+        } else if result.exists {
+            try updateField(.remove)
         }
-        try hash.save()
         try reply(result)
     }
 
+    /// Sets the field that argument 2 names, and returns its new sequencer.
+    private func put(_ value: UnsafeRawBufferPointer) throws(DatabaseError) -> Sequencer {
+        if evaluation.largeHashes == .inline, let placeholder = evaluation.sequencerPlaceholder,
+            try store.value(of: key)?.kind != .pagedHash
+        {
+            try updateField(.set(value))
+            return placeholder
+        }
+        guard store.allowsPages else {
+            throw DatabaseError(.overloaded, "the database was split meanwhile; try again")
+        }
+        var hash = try open()
+        let sequencer = try hash.put(value, as: command.slice(2))
+        try hash.save()
+        return sequencer
+    }
+
+    private func updateField(_ change: ValueUpdate.Change) throws(DatabaseError) {
+        _ = try HashWriter(key: key, evaluation: evaluation)
+            .update([FieldUpdate(command[2], ValueUpdate(change))])
+    }
+
+    /// Throws unless `field` has the sequencer `expected`, or is missing if that is `.zero`.
+    private func check(_ field: HashField?, has expected: Sequencer) throws(DatabaseError) {
+        let found = try field.map(sequencer(of:)) ?? .zero
+        guard found != expected else { return }
+        // The fields of an inline hash share a sequencer. The transaction's own write to another field must not fail
+        // the condition, or no retry could ever succeed.
+        if let field, let start = evaluation.transactionStart,
+            try start.value(of: key)?.kind == .hash, let original = try namedField(in: start),
+            original.value == field.value, try start.committedSequencer(of: key) == expected
+        {
+            return
+        }
+        throw .conditionFailed(found: found)
+    }
+
     /// Returns the field that argument 2 names.
-    private func namedField() throws(DatabaseError) -> HashField? {
+    private func namedField(in store: any RecordStore) throws(DatabaseError) -> HashField? {
         let value = try store.value(of: key)
         if let value, value.kind == .pagedHash {
             return try PagedHash(value, key: key, in: store).field(command.slice(2))

@@ -61,7 +61,7 @@ public struct Program: Sendable {
     public var isTransaction = false
     public var largeHashes = LargeHashes.paged
     /// Whether the transaction must fail without effect unless it reads or creates a paged hash. After that failure,
-    /// the router creates the tables that its `KV.` commands need.
+    /// the router sends its `KV.` commands as plain operations.
     public var requiresPagedHash = false
     /// Whether the result must list the large inline hashes, which the router may convert to tables. A command that
     /// exceeds a size limit then ends a pipeline. Needs `FormatVersion.hashPrograms`.

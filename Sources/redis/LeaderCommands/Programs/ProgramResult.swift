@@ -8,7 +8,7 @@ public struct ProgramResult: Sendable {
     public enum Ending: Equatable, Sendable {
         /// All commands ran, or a pipeline reached the leader's size or time limit for one request.
         case finished
-        /// A watched key has changed.
+        /// A watched key has changed, or the condition of a write in the transaction has failed.
         case conflict
         /// The next command uses a key that is the name of this table.
         case claimed(TableID)

@@ -68,6 +68,7 @@ public struct ProgramRunner {
         scripts = ScriptRunner(engine, program, host, workspace)
         if host.allowsLargeReplies { host.budget.replyBytesMax = TransferSize.bytesMax }
         evaluation.replyBytesMax = host.budget.replyBytesMax
+        evaluation.sequencerPlaceholder = program.sequencerPlaceholder
     }
 
     private mutating func runPipeline() throws(DatabaseError) {
@@ -137,8 +138,15 @@ public struct ProgramRunner {
                 return
             }
             try CommandReader.forEach(in: program) { command in
+                let hasCondition = RecordCommands.hasCondition(command)
+                if hasCondition, evaluation.transactionStart == nil {
+                    evaluation.transactionStart = Workspace(
+                        host, droppedTable: program.droppedTable, tableNames: program.tableNames)
+                }
                 let (reply, error) = evaluate(command)
-                if let error, error.code == .tooLarge, abortsTransaction(tooLarge: command) {
+                if let error,
+                    hasCondition || error.code == .tooLarge && abortsTransaction(tooLarge: command)
+                {
                     workspace.fail(error)
                 }
                 append(reply, to: command)
@@ -160,13 +168,14 @@ public struct ProgramRunner {
         abortRuns(from: 0)
         output = Output()
         if let error = workspace.failure, !stops(after: error) {
-            output.result.ending = .failed(error)
+            output.result.ending = error.code == .conditionFailed ? .conflict : .failed(error)
         }
     }
 
     /// Whether a command that has exceeded a size limit fails its whole transaction. A read of a hash does where hashes
     /// stay inline, so that a transaction that fits a plan can be sent as one, whose replies the router builds.
     private func abortsTransaction(tooLarge command: ParsedCommand) -> Bool {
+        if command.argument(0, is: "KV.PUT") { return program.abortsOnOverflow }
         guard let spec = LeaderCommands.find(command)?.spec, spec.group == .hash else {
             return false
         }
@@ -261,6 +270,7 @@ public struct ProgramRunner {
         else { return runs.removeSubrange(first...) }
         let isLimit =
             failure != Workspace.otherShard && failure != ProgramBudget.killed
+            && failure.code != .conditionFailed && failure.code != .wrongKind
             && failure.code != host.lackOfSpace?.code
         for index in first..<runs.count { runs[index].outcome = isLimit ? .aborted : .failed }
     }

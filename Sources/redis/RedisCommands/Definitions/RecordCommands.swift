@@ -167,6 +167,16 @@ public enum RecordCommands {
 
     // MARK: Shared
 
+    /// Whether the command is KV.PUT or KV.DEL with the option IF, even if its arguments are invalid. Any failure of
+    /// such a write aborts its transaction.
+    public static func hasCondition(_ command: ParsedCommand) -> Bool {
+        let isPut = command.argument(0, is: "KV.PUT")
+        guard isPut || command.argument(0, is: "KV.DEL") else { return false }
+        return (0..<command.count).dropFirst(isPut ? 4 : 3).contains {
+            command.argument($0, is: "IF")
+        }
+    }
+
     private static func spec(
         _ name: String, arity: Int, _ access: CommandAccess, isBarrier: Bool = false,
         syntax: String,
@@ -218,6 +228,7 @@ extension ScanRange {
     fileprivate init(_ command: ParsedCommand) throws(DatabaseError) {
         func invalid(_ message: String) -> DatabaseError { DatabaseError(.invalidRequest, message) }
         self.init()
+        var cursor: Bytes?
         var index = 2
         while index < command.count {
             if command.argument(index, is: "QUORUM") {
@@ -227,8 +238,7 @@ extension ScanRange {
             }
             guard index + 1 < command.count else { throw .syntax }
             if command.argument(index, is: "FROM") {
-                // A cursor takes precedence.
-                if !isFromExclusive { from = command.bytes(index + 1) }
+                from = command.bytes(index + 1)
             } else if command.argument(index, is: "TO") {
                 to = command.bytes(index + 1)
             } else if command.argument(index, is: "LIMIT") {
@@ -241,8 +251,7 @@ extension ScanRange {
                     guard let key = KeyCursor.key(of: command[index + 1]) else {
                         throw invalid("invalid cursor: use the one returned with the previous page")
                     }
-                    from = key
-                    isFromExclusive = true
+                    cursor = key
                 }
             } else {
                 throw invalid(
@@ -251,6 +260,8 @@ extension ScanRange {
             }
             index += 2
         }
+        // A cursor may come from another listing, so it can only narrow the range.
+        if let cursor, compareBytes(cursor, from) >= 0 { (from, isFromExclusive) = (cursor, true) }
         guard max(from.count, to?.count ?? 0) <= Limits.keyBytesMax else {
             throw DatabaseError(
                 .tooLarge, "key too large: at most \(Limits.keyBytesMax) bytes are allowed")

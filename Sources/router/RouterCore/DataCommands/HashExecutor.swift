@@ -140,45 +140,13 @@ final class HashExecutor {
         _ command: ParsedCommand, _ id: CommandID, if condition: UpdateOptions = [],
         fields: () -> [FieldUpdate]
     ) throws(DatabaseError) {
-        if evaluation.createsTable(command, id) { return try createTable(for: command) }
-        if id.traits.createsHash, !router.hasPlainKeys {
-            // A router that has just started, or has missed the upgrade, must not take a hash for a table.
-            guard pipeline.isMapConfirmed else { return tableWaiter.confirmMap(command) }
-            return try createTable(for: command)
-        }
         guard let route = keyspace.keyRoute(command[1]) else {
             // Only a command that creates a hash creates its database, which can then no longer be declared sharded.
-            if id.traits.createsHash { return tableWaiter.awaitKeyspace(command) }
+            if id.traits.createsHash { return try tableWaiter.awaitStorage(ofHash: command) }
             guard pipeline.isMapConfirmed else { return tableWaiter.confirmMap(command) }
             return try collector.replyMissing(command, id, count: fields().count)
         }
         if runsAsProgram { return try executors.programs.execute(command, id) }
         try executors.inlineHashes.update(fields(), if: condition, at: route, command, id)
-    }
-
-    /// Has the table that argument 1 names created, and runs the command again once it exists. An inline hash of that
-    /// name is converted, and a string is an error. Throws if the name is not a valid table name.
-    func createTable(for command: ParsedCommand) throws(DatabaseError) {
-        guard Limits.isValidTableName(command[1]) else { throw .invalidTableName }
-        if tableWaiter.isKnownHash(command) { return tableWaiter.awaitOwnTable(command) }
-        if !pipeline.isMapConfirmed, !transaction.isPlanning,
-            keyspace.keyRoute(command[1]) != nil
-        {
-            return lookUpName(command)
-        }
-        router.statistics.unknownTables += 1
-        tableWaiter.awaitOwnTable(command)
-    }
-
-    /// Defers the command, and reads the record of the key in argument 1 to learn its type; the command then runs
-    /// again. A transaction, which may have many such keys, has a controller confirm the cluster map instead.
-    func lookUpName(_ command: ParsedCommand) {
-        guard !transaction.isPlanning, let route = keyspace.keyRoute(command[1])
-        else { return tableWaiter.confirmMap(command) }
-        router.statistics.unknownTables += 1
-        pipeline.postpone(command, .waitingForTable)
-        sender.look(
-            at: command[1], route, .metadata,
-            pipeline.destination(pipeline.openSlot(.nameLookup), 0))
     }
 }

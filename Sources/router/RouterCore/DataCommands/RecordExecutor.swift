@@ -29,20 +29,19 @@ final class RecordExecutor {
     private let quorum: QuorumSender
     private let sender: OperationSender
     private let collector: ReplyCollector
-    private let hashes: HashExecutor
     private let executors: LazyExecutors
 
     init(
         _ keyspace: Keyspace, _ transaction: ClientTransaction, _ pipeline: Pipeline,
         _ evaluation: EvaluationPolicy, _ tableWaiter: TableWaiter, _ quorum: QuorumSender,
         _ sender: OperationSender,
-        _ collector: ReplyCollector, _ hashes: HashExecutor, _ executors: LazyExecutors
+        _ collector: ReplyCollector, _ executors: LazyExecutors
     ) {
         router = pipeline.router
         (self.keyspace, self.transaction, self.pipeline) = (keyspace, transaction, pipeline)
         (self.tableWaiter, self.quorum, self.sender) = (tableWaiter, quorum, sender)
         self.evaluation = evaluation
-        (self.collector, self.hashes, self.executors) = (collector, hashes, executors)
+        (self.collector, self.executors) = (collector, executors)
     }
 
     func get(_ request: GetRequest, _ command: ParsedCommand, _ id: CommandID) throws(DatabaseError)
@@ -87,18 +86,7 @@ final class RecordExecutor {
             acks = .majority
         }
         guard var route = keyspace.tableRoute(command, key: command[2]) else {
-            guard options.context == nil else {
-                if pipeline.isMapConfirmed { throw .contextNotSupported }
-                return tableWaiter.confirmMap(command)
-            }
-            // Before format version 6 a conversion changes the sequencer that the client has read.
-            if let expected = options.expected, expected != .zero, tableWaiter.isKnownHash(command),
-                router.formatVersion < .hashConversion
-            {
-                return try executors.inlineHashes.changeRecord(
-                    .set(command[3]), if: expected, acks: acks, command, id)
-            }
-            return try hashes.createTable(for: command)
+            return try writeWithoutTable(command[3], options, acks: acks, command, id)
         }
         if let context = options.context {
             guard options.expected == nil, acks == nil else {
@@ -110,23 +98,44 @@ final class RecordExecutor {
             guard route.isRaftGroup else { throw .needsLeader("ACKS") }
             route.acks = acks
         }
+        let flags = try flags(for: options)
         let destination = try collector.open(command, id)
         if acks != nil { pipeline.replies[destination.slot].tally = RecordDetail.level.rawValue }
-        sender.submit(.put, [], options.expected, route, command[2], command[3], destination)
+        sender.submit(.put, flags, options.expected, route, command[2], command[3], destination)
     }
 
     func delete(_ options: RecordWriteOptions, _ command: ParsedCommand, _ id: CommandID)
         throws(DatabaseError)
     {
+        guard keyspace.database.hasTables else { throw .needsDatabaseZero }
         guard let route = keyspace.tableRoute(command, key: command[2]) else {
-            return try deleteWithoutTable(options, command, id)
+            return try writeWithoutTable(nil, options, acks: nil, command, id)
         }
         if let context = options.context {
             return try replace(context, with: nil, route, command, id)
         }
+        let flags = try flags(for: options).union(.wantsPrevious)
         sender.submit(
-            .delete, .wantsPrevious, options.expected, route, command[2], .noBytes,
+            .delete, flags, options.expected, route, command[2], .noBytes,
             try collector.open(command, id))
+    }
+
+    /// Returns the flags by which a failed condition on a table's record aborts the transaction that is being planned.
+    private func flags(for options: RecordWriteOptions) throws(DatabaseError) -> OperationFlags {
+        guard transaction.isPlanning, options.expected != nil else { return [] }
+        guard router.formatVersion >= .multiKeyOperations else {
+            throw Self.transactionNeeds(.multiKeyOperations, for: "IF")
+        }
+        return .abortsOnError
+    }
+
+    private static func transactionNeeds(_ version: FormatVersion, for feature: String)
+        -> DatabaseError
+    {
+        DatabaseError(
+            .refused,
+            "in a transaction, \(feature) requires cluster format version \(version.rawValue): see"
+                + " kvctl upgrade status; nothing was applied")
     }
 
     /// Writes `value` to a quorum table's key in place of the conflicting values that an earlier read returned with
@@ -148,41 +157,37 @@ final class RecordExecutor {
             try collector.open(command, id))
     }
 
-    private func deleteWithoutTable(
-        _ options: RecordWriteOptions, _ command: ParsedCommand, _ id: CommandID
+    /// Sets a field of an ordinary hash, or deletes it if `value` is nil.
+    private func writeWithoutTable(
+        _ value: UnsafeRawBufferPointer?, _ options: RecordWriteOptions, acks: WriteAcks?,
+        _ command: ParsedCommand, _ id: CommandID
     ) throws(DatabaseError) {
-        guard keyspace.database.hasTables else { throw .needsDatabaseZero }
-        let (expected, isPlanning) = (options.expected, transaction.isPlanning)
-        if options.context != nil,
-            tableWaiter.isKnownHash(command) || isPlanning && pipeline.isMapConfirmed
-        {
+        guard options.context == nil else {
+            guard pipeline.isMapConfirmed else { return tableWaiter.confirmMap(command) }
             throw .contextNotSupported
         }
-        // In a table, an earlier command of the transaction on another field leaves this condition intact.
-        if isPlanning, let expected, expected != .zero, router.formatVersion >= .multiKeyOperations,
-            Limits.isValidTableName(command[1]),
-            transaction.tables.tryConversion(of: command.bytes(1))
-        {
-            return tableWaiter.awaitGrowth(command)
+        guard let route = keyspace.keyRoute(command[1]) else {
+            if value != nil { return try tableWaiter.awaitStorage(ofHash: command) }
+            guard pipeline.isMapConfirmed else { return tableWaiter.confirmMap(command) }
+            guard options.expected == nil else { throw .conditionFailed(found: .zero) }
+            return try collector.replyMissing(command, id)
         }
-        // A transaction cannot first look whether the name is an inline hash. For the format version, see `put`.
-        let isInPlace =
-            isPlanning
-            ? pipeline.isMapConfirmed
-            : expected != nil && pipeline.isHashFound && router.formatVersion < .hashConversion
-        if isInPlace, keyspace.keyRoute(command[1]) != nil {
-            if evaluation.evaluatesAllHashes { return try executors.programs.execute(command, id) }
-            return try executors.inlineHashes.changeRecord(.remove, if: expected, command, id)
+        // In a transaction, `CommandDispatcher` has already taken the commands that run in its program.
+        if !transaction.isPlanning, evaluation.evaluatesRecordWrite(command, id) {
+            return try executors.programs.execute(command, id)
         }
-        if pipeline.isMapConfirmed {
-            guard expected == nil else {
-                throw DatabaseError(.conditionFailed, "there is no such table")
-            }
-            try collector.replyMissing(command, id)
-        } else if tableWaiter.isKnownHash(command) {
-            try hashes.createTable(for: command)
-        } else {
-            hashes.lookUpName(command)
+        // A plain operation can neither abort on a field's condition, nor share its key with a program.
+        if transaction.isPlanning, options.expected != nil || evaluation.evaluatesAllHashes {
+            guard pipeline.isMapConfirmed else { return tableWaiter.confirmMap(command) }
+            let refusal =
+                options.expected != nil
+                ? Self.transactionNeeds(
+                    .abortingConditions, for: "IF on a hash that is not a table")
+                : Self.transactionNeeds(.recordsInHashes, for: "KV.PUT on a hash without pages")
+            return pipeline.abortTransaction(
+                transaction.programOverflow ?? transaction.evaluationFailure?.error ?? refusal)
         }
+        try executors.inlineHashes.changeRecord(
+            to: value, if: options.expected, acks: acks, at: route, command, id)
     }
 }

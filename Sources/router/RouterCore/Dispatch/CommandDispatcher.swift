@@ -62,6 +62,12 @@ final class CommandDispatcher {
             return nil
         }
         connection.authentication.recordRequest()
+        if transaction.isPlanning, RecordCommands.hasCondition(command),
+            connection.currentDenial(of: command) != nil
+        {
+            pipeline.abortTransaction(.permissionWithdrawn)
+            return nil
+        }
         return pipeline.checkPermissions(command, id) ? id : nil
     }
 
@@ -94,7 +100,11 @@ final class CommandDispatcher {
             default: try executors.programs.execute(command, id)
             }
         } catch {
-            pipeline.reply(error)
+            // The other commands of a transaction must not commit without its conditional write.
+            guard transaction.isPlanning, RecordCommands.hasCondition(command) else {
+                return pipeline.reply(error)
+            }
+            pipeline.abortTransaction(error.code == .conditionFailed ? nil : error)
         }
     }
 
@@ -122,19 +132,16 @@ final class CommandDispatcher {
             guard id.spec.isWrite else {
                 return evaluation.evaluatesAllHashes || evaluation.hasPages
             }
-            // Without pages, `RecordExecutor` first creates the tables that a write needs.
-            return keyspace.database.hasTables && evaluation.triesPages
+            return evaluation.evaluatesRecordWrite(command, id)
         }
         guard case .store = id.definition.body, pipeline.replayedSlot == nil,
             command.count == 1 || !keyspace.isTable(command[1])
         else { return false }
         if pipeline.deferred.needsEvaluation { return true }
-        if id.traits.target == .fields {
-            return evaluation.evaluatesHashes && !evaluation.createsTable(command, id)
-        }
+        if id.traits.target == .fields { return evaluation.evaluatesHashes }
         if id.traits.target == .records {
-            return !id.spec.isWrite && evaluation.evaluatesAllHashes
-                || keyspace.database.hasTables && executors.programs.isKnownToHavePages(command[1])
+            return id.spec.isWrite
+                ? evaluation.evaluatesRecordWrite(command, id) : evaluation.evaluatesAllHashes
         }
         // Commands on several keys have higher limits than a program.
         return id.isAdaptable && id.hasOneKey(command)

@@ -6,11 +6,9 @@ import RedisCommands
 struct CommandID: Equatable {
     /// The ID of a reply slot whose reply the router writes itself, without a response from a node.
     static let other = CommandID(rawValue: 0)
-    /// The internal command that reads a key's record, to learn the type of a name that is not a table in the map.
-    static let nameLookup = CommandID(rawValue: 1)
-    static let keyMemoryUsage = CommandID(rawValue: 2)
+    static let keyMemoryUsage = CommandID(rawValue: 1)
     /// The internal command that reads a stored script that the router's cache lacks.
-    static let scriptLookup = CommandID(rawValue: 3)
+    static let scriptLookup = CommandID(rawValue: 2)
 
     let rawValue: UInt16
 
@@ -27,7 +25,6 @@ enum CommandTable {
     /// The internal commands, which clients cannot name, in the order of the constants in `CommandID`.
     private static let unlisted = [
         placeholder(CommandTraits()),
-        placeholder(CommandTraits(handler: .nameLookup, typeRules: (.accept, .accept))),
         keyMemoryUsage,
         placeholder(CommandTraits(handler: .program)),
     ]

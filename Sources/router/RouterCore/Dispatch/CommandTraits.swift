@@ -4,7 +4,7 @@ import RedisCommands
 
 struct CommandTraits: Sendable {
     /// The component that receives the nodes' responses to a command.
-    enum Handler { case collector, scan, exchange, transaction, watch, nameLookup, program }
+    enum Handler { case collector, scan, exchange, transaction, watch, program }
 
     /// What a successful response contains.
     enum Payload { case nothing, value, storedValue, updateResponse }
@@ -31,6 +31,7 @@ struct CommandTraits: Sendable {
     var returnsValues = false
     /// Whether `ReplyCollector` must store state for the reply, such as array elements, that a reply slot cannot hold.
     var needsCollection = false
+    /// Whether the command can add a field, and so create its hash.
     var createsHash = false
     /// Whether the command scans a hash. On a table it runs alone on its connection; on an inline hash it need not.
     var scansHash = false
@@ -48,7 +49,7 @@ extension CommandTraits {
         self.init(operationClass: .put, usesRecords: true, target: command.target)
         let isOfKeys = target == .keys
         payload = isOfKeys ? .updateResponse : .nothing
-        createsHash = target == .fields && command.spec.mayCreate
+        createsHash = command.spec.mayCreate
         switch command.operation {
         case .get(let projection, _):
             operationClass = .get

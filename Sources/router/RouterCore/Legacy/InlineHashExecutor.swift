@@ -8,8 +8,9 @@ import ValueCore
 /// If the hash has become a table, `CommandReplay` runs the command again.
 ///
 /// Below format version 6 it serves all hashes that are not tables. At version 6 it serves those that cannot get pages,
-/// `KV.` commands, and transactions that have failed as a program. From `FormatVersion.hashPrograms` it serves only a
-/// transaction that is too large for every kind of program, because releases up to 0.4 accepted some of those.
+/// `KV.` reads, and transactions that have failed as a program. From `FormatVersion.hashPrograms` it serves only KV.PUT
+/// on a hash that cannot get pages, and a transaction that is too large for every kind of program, because releases up
+/// to 0.4 accepted some of those.
 final class InlineHashExecutor {
     private static let commandTooLong = DatabaseError(
         .tooLarge,
@@ -91,37 +92,49 @@ final class InlineHashExecutor {
         _ fields: [FieldUpdate], if condition: UpdateOptions, at route: ClusterMap.Route,
         _ command: ParsedCommand, _ id: CommandID
     ) throws(DatabaseError) {
-        let (name, createsHash) = (command[1], id.traits.createsHash)
-        let canBeTable = createsHash && evaluation.convertsToFit && Limits.isValidTableName(name)
+        guard try admitsWrite(ofFields: fields.count, command, id) else { return }
+        sender.submit(
+            RecordUpdate(.fields(fields, condition)), route, command[1], replay.open(command, id))
+    }
+
+    /// Returns true if a write of `count` fields may be sent now. Otherwise the command has been deferred until the
+    /// hash has space or is a table, or its transaction has been aborted.
+    private func admitsWrite(ofFields count: Int, _ command: ParsedCommand, _ id: CommandID)
+        throws(DatabaseError) -> Bool
+    {
+        let name = command[1]
+        let canBeTable =
+            id.traits.createsHash && evaluation.convertsByGrowth && Limits.isValidTableName(name)
         // An estimate of the encoded size. All updates of a transaction must fit together.
-        let byteCount = command.byteCount - name.count + 8 * fields.count
+        let byteCount = command.byteCount - name.count + 8 * count
         let before = canBeTable ? transaction.updateBytes(of: name) : 0
         guard before + byteCount <= Limits.valueBytesMax else {
-            if canBeTable, evaluation.convertsByGrowth || evaluation.mayFitAsTable(name) {
-                return tableWaiter.awaitOwnTable(command)
+            if canBeTable {
+                tableWaiter.awaitOwnTable(command)
+                return false
             }
             guard let failure = transaction.evaluationFailure else { throw Self.commandTooLong }
             // The leader would have taken the command, so the rest must not commit without it.
-            return pipeline.abortTransaction(failure.isFinal ? failure.error : Self.commandTooLong)
+            pipeline.abortTransaction(failure.isFinal ? failure.error : Self.commandTooLong)
+            return false
         }
-        if createsHash {
-            if !transaction.isPlanning, replay.retainsMore(than: HashGrowth.burstBytesMax) {
-                return pipeline.postpone(command, .waitingForEarlier)
-            }
-            guard tableWaiter.admitsGrowth(by: command) else { return }
+        guard id.traits.createsHash else { return true }
+        if !transaction.isPlanning, replay.retainsMore(than: HashGrowth.burstBytesMax) {
+            pipeline.postpone(command, .waitingForEarlier)
+            return false
         }
-        sender.submit(
-            RecordUpdate(.fields(fields, condition)), route, name, replay.open(command, id))
+        return tableWaiter.admitsGrowth(by: command)
     }
 
-    /// Sets or removes one field of an inline hash for a `KV.` command, without converting the hash to a table.
-    /// `expected` is compared with the sequencer of the whole hash, and `.zero` requires the field to be absent.
+    /// Sets one field of an inline hash for a `KV.` command, or removes it if `value` is nil. `expected` is compared
+    /// with the sequencer of the whole hash, and `.zero` requires the field to be absent.
     func changeRecord(
-        _ change: ValueUpdate.Change, if expected: Sequencer?, acks: WriteAcks? = nil,
-        _ command: ParsedCommand, _ id: CommandID
+        to value: UnsafeRawBufferPointer?, if expected: Sequencer?, acks: WriteAcks?,
+        at route: ClusterMap.Route, _ command: ParsedCommand, _ id: CommandID
     ) throws(DatabaseError) {
-        guard var route = keyspace.keyRoute(command[1]) else { throw .keyspaceMissing }
-        try checkLength(command)
+        guard try admitsWrite(ofFields: 1, command, id) else { return }
+        let change: ValueUpdate.Change = value.map { .set($0) } ?? .remove
+        var route = route
         let destination = replay.open(command, id)
         if acks == .all { route.acks = .all }
         if acks != nil { pipeline.replies[destination.slot].tally = RecordDetail.level.rawValue }
@@ -181,7 +194,7 @@ final class InlineHashExecutor {
         if target == .records, !fields[0].answer.isMet {
             throw .conditionFailed(found: fields[0].answer.existed ? response.sequencer : .zero)
         }
-        if hash.isLarge, target != .records, evaluation.convertsByGrowth {
+        if hash.isLarge, evaluation.convertsByGrowth {
             try replay.withCommand(of: slot) {
                 router.recordLargeHash($0.bytes(1), isNew: !hash.existed, of: pipeline.connection)
             }

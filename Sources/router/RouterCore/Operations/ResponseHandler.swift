@@ -11,7 +11,6 @@ final class ResponseHandler: PipelineDelegate {
     private let transaction: ClientTransaction
     private let pipeline: Pipeline
     private let usage: UsageRecorder
-    private let tableWaiter: TableWaiter
     private let droppedTables: DroppedTables
     private let collector: ReplyCollector
     private let replay: CommandReplay
@@ -23,12 +22,12 @@ final class ResponseHandler: PipelineDelegate {
 
     init(
         _ transaction: ClientTransaction, _ pipeline: Pipeline, _ usage: UsageRecorder,
-        _ tableWaiter: TableWaiter, _ droppedTables: DroppedTables, _ collector: ReplyCollector,
+        _ droppedTables: DroppedTables, _ collector: ReplyCollector,
         _ replay: CommandReplay, _ multiKey: MultiKeyExecutor, _ executors: LazyExecutors
     ) {
         router = pipeline.router
         (self.transaction, self.pipeline, self.usage) = (transaction, pipeline, usage)
-        (self.tableWaiter, self.droppedTables) = (tableWaiter, droppedTables)
+        self.droppedTables = droppedTables
         (self.collector, self.replay) = (collector, replay)
         (self.multiKey, self.executors) = (multiKey, executors)
         pipeline.delegate = self
@@ -130,7 +129,6 @@ final class ResponseHandler: PipelineDelegate {
         _ id: CommandID, _ response: OperationResponse
     ) {
         switch (router.core.claimant(table), id.traits.handler) {
-        case (.table, .nameLookup), (.unknown, .nameLookup): deliver(destination, id, response)
         case (.table, _) where replay.hasOvertakenDrop(of: table, destination.slot):
             receive(destination, .tableIsBeingDropped)
         case (.table, .watch): receive(destination, .cannotWatchTable)
@@ -189,7 +187,6 @@ final class ResponseHandler: PipelineDelegate {
                 return executors.transactions.receive(response, to: self)
             }
             block.receive(destination, response, to: self)
-        case .nameLookup: tableWaiter.nameLookupDidEnd(destination.slot, response)
         // The response to a wait that was cancelled.
         case .program: break
         }

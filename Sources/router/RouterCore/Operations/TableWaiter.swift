@@ -43,9 +43,21 @@ final class TableWaiter {
         pipeline.refuse(.creation(database))
     }
 
+    /// Defers a write to the hash in argument 1 while the map has neither a table of that name nor the selected
+    /// database, and has the database created. Format version 1 stores only tables, so there the hash is created as one.
+    func awaitStorage(ofHash command: ParsedCommand) throws(DatabaseError) {
+        // The router may have missed the creation of the table, or an upgrade.
+        guard pipeline.isMapConfirmed || !keyspace.database.hasTables else {
+            return confirmMap(command)
+        }
+        guard !router.hasPlainKeys else { return awaitKeyspace(command) }
+        guard Limits.isValidTableName(command[1]) else { throw .invalidTableName }
+        awaitOwnTable(command)
+    }
+
     /// Returns whether an earlier attempt to run the command, or its transaction, found that the key in argument 1 is a
     /// hash. The key must not be a table.
-    func isKnownHash(_ command: ParsedCommand) -> Bool {
+    private func isKnownHash(_ command: ParsedCommand) -> Bool {
         transaction.isPlanning ? transaction.tables.isHash(command.bytes(1)) : pipeline.isHashFound
     }
 
@@ -98,14 +110,8 @@ final class TableWaiter {
             guard let self, pipeline.mode == .waitingForTable else { return }
             guard let error else { return pipeline.proceed() }
             if error.code == .tableExists {
-                if isHash, transaction.isOpen, evaluation.hasPages,
-                    let refusal = evaluation.planDidMeetPagedHash()
-                {
-                    return pipeline.giveUp(refusal)
-                }
-                // The name was not looked up because the command is part of EXEC, or another client changed it first, or
-                // the hash has pages by now, which a lookup will show.
-                pipeline.deferred.learn(isHash: !isHash || !evaluation.hasPages)
+                // The name belongs to a hash, which the next attempt converts.
+                pipeline.deferred.learn(isHash: true)
                 return pipeline.proceed()
             }
             if error.code == .tableNotFound {
@@ -192,9 +198,8 @@ final class TableWaiter {
     }
 
     /// Asks a controller for the current map, and then runs the deferred command again, or fails it if no controller is
-    /// available. `claimant` is the table that has the command's key as its name, if known; the command also waits
-    /// while that table is being created.
-    private func confirmMap(claimant: TableID = .none, deletesData: Bool = false) {
+    /// available.
+    private func confirmMap(deletesData: Bool) {
         let confirmed: (DatabaseError?) -> Void = { [weak self] error in
             guard let self, pipeline.mode == .waitingForTable else { return }
             if let error {
@@ -203,51 +208,13 @@ final class TableWaiter {
                     DatabaseError(
                         .unavailable,
                         "cannot look up the table: no controller is available: \(error.message)"))
-            } else if keyspace.isAppearing(claimant) {
-                awaitAppearance(of: claimant)
             } else {
                 pipeline.deferred.confirmMap()
                 pipeline.proceed()
             }
         }
-        guard claimant == .none else { return router.ask(about: claimant, confirmed) }
         guard !deletesData else { return controllerRequests.confirmMapForFlush(confirmed) }
         router.host.request(.confirmMap, for: connection.origin, unless: nil, confirmed)
-    }
-
-    /// Runs the deferred command again once `table` is no longer being created, or fails the command on a timeout. If
-    /// the table is converted from an inline hash, the hash's fields are in the table already, and must not be reported
-    /// missing meanwhile.
-    private func awaitAppearance(of table: TableID) {
-        guard keyspace.isAppearing(table) else { return pipeline.proceed() }
-        guard pipeline.admitsRetry() else { return pipeline.giveUp(.conversionPending) }
-        router.host.schedule(after: CommandReplay.tablePollInterval) { [weak self] in
-            guard let self, pipeline.mode == .waitingForTable else { return }
-            awaitAppearance(of: table)
-        }
-    }
-
-    func nameLookupDidEnd(_ slot: UInt32, _ response: OperationResponse) {
-        let claimant = response.claimant
-        let kind = (try? response.storedValue())?.kind
-        let error =
-            response.databaseError
-            ?? (response.isFound && ![.hash, .pagedHash, .table].contains(kind) ? .wrongKind : nil)
-        // Without an error the command has a slot of its own when it is executed again.
-        pipeline.finish(slot) { writer in
-            if let error { writer.error(error) }
-        }
-        // The map has the table by now, or a controller does.
-        if let claimant { return confirmMap(claimant: claimant) }
-        if error != nil {
-            pipeline.deferred.discard()
-        } else if response.isFound {
-            pipeline.deferred.learn(isHash: true)
-            if kind == .pagedHash { pipeline.deferred.requireEvaluation() }
-        } else {
-            pipeline.deferred.confirmMap()
-        }
-        pipeline.proceed()
     }
 
     /// Fails the running command. Within EXEC it fails the whole transaction, since an outage must not let only some of

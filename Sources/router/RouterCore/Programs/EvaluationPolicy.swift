@@ -13,8 +13,8 @@ final class EvaluationPolicy {
     enum Need {
         case required
         case hashes
-        /// The transaction has `KV.` commands on names that are not tables. If none of its keys is a paged hash, it
-        /// runs again without pages, so that those commands can create tables.
+        /// At format version 6, the transaction has `KV.` commands on names that are not tables. If none of its keys is
+        /// a paged hash, it runs again as plain operations, which alone can report an inline hash's new sequencer.
         case records
         /// The router could send all of the transaction's commands as plain operations in a `TransactionPlan`, but they
         /// are too many or too large for it.
@@ -34,28 +34,12 @@ final class EvaluationPolicy {
     // MARK: Hashes
 
     /// Whether the `hashes.convert` setting, which turns large hashes into tables, applies to the selected database.
-    var convertsHashes: Bool { keyspace.database.hasTables && isConversionEnabled }
-
-    private var isConversionEnabled: Bool {
-        router.settings.convertsLargeHashes && router.settings.createsImplicitTables
-    }
+    var convertsHashes: Bool { keyspace.database.hasTables && router.settings.convertsLargeHashes }
 
     func largeHashes(in database: DatabaseID) -> LargeHashes {
         guard database.hasTables else { return .paged }
-        return isConversionEnabled || !router.core.map.isUndivided(.zero) ? .inline : .versioned
-    }
-
-    /// Whether a hash may become a table because of its name or size.
-    var hasImplicitTables: Bool {
-        keyspace.database.hasTables && router.settings.createsImplicitTables
-    }
-
-    /// Whether the command creates a table if its key is unused. In a transaction it does not, since the table would
-    /// outlive a failed EXEC.
-    func createsTable(_ command: ParsedCommand, _ id: CommandID) -> Bool {
-        id.traits.createsHash && hasImplicitTables && !pipeline.isHashFound
-            && !transaction.isPlanning && !command[1].contains(UInt8(ascii: ":"))
-            && Limits.isValidTableName(command[1])
+        return router.settings.convertsLargeHashes || !router.core.map.isUndivided(.zero)
+            ? .inline : .versioned
     }
 
     /// Whether every command on a hash that is not a table runs as a program. Otherwise `InlineHashExecutor` runs some.
@@ -86,30 +70,20 @@ final class EvaluationPolicy {
             && largeHashes(in: keyspace.database) != .inline
     }
 
-    /// Whether a hash that grows large is converted to a table, which requires that implicit tables are enabled and
-    /// that hashes cannot be stored in pages.
-    var convertsByGrowth: Bool { hasImplicitTables && !hasPages }
+    /// Whether a hash that grows large is converted to a table, because it cannot be stored in pages.
+    var convertsByGrowth: Bool { keyspace.database.hasTables && !hasPages }
 
-    /// Whether a write that may overflow an inline hash's record converts the hash to a table. If hashes can be stored
-    /// in pages, this is true only for a transaction that exceeds the limits of a program, because earlier releases
-    /// accepted such a transaction by converting its hashes.
-    var convertsToFit: Bool {
-        convertsByGrowth
-            || hasImplicitTables
-                && transaction.evaluationFailure?.error.code == .tooLarge
-    }
-
-    /// Whether the transaction's writes to the hash `name` would stay within the limit on operations if it were a
-    /// table, where each field is one operation. This may overestimate, since options are counted as fields.
-    func mayFitAsTable(_ name: UnsafeRawBufferPointer) -> Bool {
-        var fieldCount = 0
-        CommandReader.read(transaction.commands) { command in
-            guard CommandTable.find(command)?.traits.createsHash == true,
-                compareBytes(command[1], name) == 0
-            else { return }
-            fieldCount += (command.count - 2) / 2
+    /// Whether KV.PUT or KV.DEL on a hash that is not a table runs as a program. Without pages, KV.PUT does so only in
+    /// a transaction, since a pipeline's program cannot report the new sequencer of an inline hash.
+    func evaluatesRecordWrite(_ command: ParsedCommand, _ id: CommandID) -> Bool {
+        guard keyspace.database.hasTables, evaluatesHashes else { return false }
+        let isDeletion = id.traits.operationClass == .delete
+        guard transaction.isPlanning else { return hasPages || isDeletion }
+        // An older leader would commit the other commands after a failed condition.
+        if router.formatVersion < .abortingConditions, RecordCommands.hasCondition(command) {
+            return false
         }
-        return fieldCount <= Limits.atomicOperationsMax
+        return triesPages || isDeletion || router.formatVersion >= .recordsInHashes
     }
 
     // MARK: Commands
@@ -155,12 +129,8 @@ final class EvaluationPolicy {
             {
                 need = .required
             } else if allowsHashes, id.traits.usesRecords, !isPlanned(command, id) {
-                // Without pages, `KV.PUT` makes its key a table.
-                if id.traits.target == .records {
-                    guard triesPages || id.traits.operationClass != .put else { return }
-                    need = .records
-                }
-                if id.traits.target == .fields { need = need ?? .hashes }
+                if id.traits.target == .records, !evaluatesAllHashes { need = .records }
+                if id.traits.target != .keys { need = need ?? .hashes }
                 usesKeys = true
             }
         }

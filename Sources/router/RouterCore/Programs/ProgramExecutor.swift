@@ -59,11 +59,6 @@ final class ProgramExecutor {
         lanes.others.isEmpty ? lanes.main : lanes.lane(of: pipeline.replies[slot].tally)
     }
 
-    /// Returns whether the last queued commands show that `key` has just been found to be a paged hash.
-    func isKnownToHavePages(_ key: UnsafeRawBufferPointer) -> Bool {
-        lanes.main.endsWithRecordWrite(of: key)
-    }
-
     /// The programs in flight that can have messages to publish, by the slot to which their responses go.
     var publishers: [UInt32: CommitMessages] {
         ([lanes.main] + lanes.others).reduce(into: [:]) { found, lane in
@@ -173,16 +168,14 @@ final class ProgramExecutor {
     private func admitsHashWrite(_ command: ParsedCommand) -> Bool {
         guard evaluation.keepsHashesInline, evaluator.need != .required else { return true }
         let name = command[1]
-        let canBeTable = evaluation.convertsToFit && Limits.isValidTableName(name)
+        let canBeTable = evaluation.convertsByGrowth && Limits.isValidTableName(name)
         // In the record, a field and its value take about 8 bytes more than their content.
         var byteCount = command.byteCount - name.count + 4 * (command.count - 2)
         // A transaction that exceeds a plan could not use the table.
         if canBeTable, evaluator.isPlanning, !transaction.exceedsPlan {
             byteCount = evaluator.addWrite(of: byteCount, to: name)
         }
-        let needsTable =
-            canBeTable && byteCount > Limits.valueBytesMax
-            && (evaluation.convertsByGrowth || evaluation.mayFitAsTable(name))
+        let needsTable = canBeTable && byteCount > Limits.valueBytesMax
         // A queued command may change the key, so it must run before the table is requested.
         if !isEmpty, needsTable || canBeTable && queuedBytes > HashGrowth.burstBytesMax {
             pipeline.postpone(command, .waitingForEarlier)

@@ -72,17 +72,6 @@ final class ProgramLane {
     /// Whether the first command has to wait until earlier commands of the connection are answered.
     var waitsForEarlier: Bool { !isEmpty && nextSlot == nil }
 
-    /// Whether the queue ends with `KV.` commands on `key`, at least one of which is a write.
-    func endsWithRecordWrite(of key: UnsafeRawBufferPointer) -> Bool {
-        for command in queue.reversed() {
-            guard command.lookup == nil, pipeline.commandID(command.slot).traits.target == .records,
-                command.key?.elementsEqual(key) == true
-            else { return false }
-            if command.isWrite { return true }
-        }
-        return false
-    }
-
     func isBlocked(_ slot: UInt32) -> Bool { blocked?.slot == slot }
 
     /// Queues a command. `timeout` is non-nil for a blocking command such as BLPOP, after which no other command may be

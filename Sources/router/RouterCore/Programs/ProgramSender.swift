@@ -26,7 +26,7 @@ final class ProgramSender {
     static let usesTable = DatabaseError(
         .wrongKind,
         "a key is a table, which collection commands, scripts and transactions with them cannot"
-            + " use; hashes are not tables if their keys contain a colon, or in another database")
+            + " use")
     static let invalidReplyCount = DatabaseError(
         .malformed, "protocol error: the replies of a program do not match its commands")
 

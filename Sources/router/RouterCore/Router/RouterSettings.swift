@@ -7,8 +7,6 @@ public struct RouterSettings: Sendable {
     /// Stale reads prefer the replicas in this zone.
     public var zone = ""
     public var clientsMax = 10_000
-    /// Whether a hash in database 0 may become a table because of its name or size.
-    public var createsImplicitTables = true
     /// Whether a large hash is converted to a table even where it could be stored in pages.
     public var convertsLargeHashes = false
     public var loginTimeout = Nanoseconds.seconds(10)

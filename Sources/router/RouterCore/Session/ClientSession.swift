@@ -73,14 +73,13 @@ public final class ClientSession {
             keyspace, transaction, pipeline, evaluation, tableWaiter, sender, collector, executors)
         let records = RecordExecutor(
             keyspace, transaction, pipeline, evaluation, tableWaiter, quorum, sender, collector,
-            hashes,
             executors)
         authenticator = Authenticator(connection, pipeline, usage, executors)
         dispatcher = CommandDispatcher(
             connection, keyspace, transaction, pipeline, evaluation, tableWaiter, replay, multiKey,
             keys, hashes, records, executors)
         responses = ResponseHandler(
-            transaction, pipeline, usage, tableWaiter, droppedTables, collector, replay, multiKey,
+            transaction, pipeline, usage, droppedTables, collector, replay, multiKey,
             executors)
     }
 

@@ -293,7 +293,7 @@ final class Pipeline {
     }
 
     /// Discards the transaction, and answers EXEC with `error`. If `error` is nil, the reply is the null array, which
-    /// means that a watched key has changed.
+    /// means that a watched key has changed, or that the condition of a write has failed.
     func abortTransaction(_ error: DatabaseError?) {
         count(.other, error?.code ?? .conditionFailed, slot: replies.ring.head)
         if error == nil { router.errorStatistics.recordWatchConflict() }

@@ -58,7 +58,7 @@ final class CallRecorder {
         switch id {
         case .other: didReply(isError: isError)
         // Unless a lookup fails, its command runs again.
-        case .nameLookup, .scriptLookup: if isError { didReply(isError: true) }
+        case .scriptLookup: if isError { didReply(isError: true) }
         default: record(id, isError ? .failed : .succeeded, since: opened)
         }
     }

@@ -198,7 +198,6 @@ struct TableRequests {
 
     private var attempts: [Bytes: Int] = [:]
     private var hashes: Set<Bytes> = []
-    private var conversions: Set<Bytes> = []
     private var pending: Bytes?
 
     func isHash(_ name: Bytes) -> Bool { hashes.contains(name) }
@@ -220,9 +219,6 @@ struct TableRequests {
         guard let name = pending.take() else { return }
         if foundHash { hashes.insert(name) } else { hashes.remove(name) }
     }
-
-    /// Returns true only the first time for `name`, so that EXEC tries to convert each hash to a table at most once.
-    mutating func tryConversion(of name: Bytes) -> Bool { conversions.insert(name).inserted }
 }
 
 struct WatchedKey {

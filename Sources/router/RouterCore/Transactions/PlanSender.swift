@@ -34,7 +34,7 @@ final class PlanSender {
         }
     }
 
-    func error(for obstacle: TransactionPlan.Obstacle) -> DatabaseError {
+    private func error(for obstacle: TransactionPlan.Obstacle) -> DatabaseError {
         switch obstacle {
         case .tooLarge: .transactionTooLarge
         case .apart(let first, let second):

@@ -36,7 +36,7 @@ final class TransactionEvaluator {
         var shards = TransactionShards()
         /// The estimated bytes that the commands write to each hash that could become a table.
         var writtenBytes: [Bytes: Int] = [:]
-        /// See `Program.sequencerPlaceholder`. It is set once a `KV.` command that needs it follows a logged command.
+        /// See `Program.sequencerPlaceholder`. It is set once a `KV.` command needs it.
         var placeholder: Sequencer?
         /// The plan in which the program travels; nil if it is sent alone.
         var plan: TransactionPlan?
@@ -112,8 +112,10 @@ final class TransactionEvaluator {
     }
 
     func append(_ queued: consuming QueuedCommand, _ command: ParsedCommand, _ id: CommandID) {
-        if id.traits.target == .records, !queued.isWrite || pending!.keepsHashesInline,
-            pending!.batch.isLogged,
+        // KV.PUT returns the sequencer of its own write, and a read that of an earlier write.
+        if id.traits.target == .records,
+            queued.isWrite
+                ? id.traits.createsHash && pending!.keepsHashesInline : pending!.batch.isLogged,
             pending!.placeholder == nil, router.formatVersion >= .hashPrograms
         {
             // It is random so that no value contains it.
@@ -228,12 +230,6 @@ final class TransactionEvaluator {
             return didFail(Self.commandsTooLarge)
         }
         for use in pending.shards.uses.dropFirst() { plan.include(use.key, at: use.route) }
-        // The names of its `KV.` commands may be tables that the map lacks, or that planning creates in the right group.
-        if let obstacle = plan.obstacle, case .apart = obstacle, pending.need == .records,
-            !pending.keepsHashesInline
-        {
-            return didFail(plans.error(for: obstacle))
-        }
         if plan.obstacle == nil { charge(.request(bytes: encoded.count - unchargedBytes)) }
         plans.submit(plan, destination)
     }
@@ -261,6 +257,8 @@ final class TransactionEvaluator {
             case .staleEpoch where need != .required: return pipeline.startOver()
             case .staleEpoch: return retry(destination, after: response.databaseError!)
             case .tableNotFound where hasPlan: throw DroppedTables.tryAgain
+            // The condition on a table's record has failed.
+            case .conditionFailed: return pipeline.abortTransaction(nil)
             case .tooLarge: return didFail(response.databaseError!)
             default: throw response.databaseError!
             }

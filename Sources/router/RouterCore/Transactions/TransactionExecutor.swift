@@ -307,7 +307,7 @@ final class TransactionExecutor {
         case .staleEpoch: return pipeline.startOver()
         case .isTable: return tableWaiter.awaitTableOfHash(response.databaseError?.table ?? .none)
         case .conditionFailed:
-            // Another client has changed a watched key.
+            // A watched key has changed, or the condition of a write has failed.
             return pipeline.abortTransaction(nil)
         case .hasPages:
             guard let error = evaluation.planDidMeetPagedHash() else { return pipeline.startOver() }

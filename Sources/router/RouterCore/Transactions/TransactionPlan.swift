@@ -54,6 +54,8 @@ struct TransactionPlan: Sendable {
     /// The shard of the first record that differs from `first`. Nil while the plan names a single key.
     private(set) var secondShard: ShardID?
     private var hasQuorumTable = false
+    /// Whether an operation has a condition whose failure aborts the whole plan.
+    private var hasCondition = false
     private var watched: [Watched] = []
     private var watchedKeys: Bytes = []
     private var operations = ByteWriter()
@@ -85,6 +87,7 @@ struct TransactionPlan: Sendable {
         for destination: Destination
     ) {
         guard admits(key, at: route) else { return }
+        if expected != nil, flags.contains(.abortsOnError) { hasCondition = true }
         // All operations share one log entry, so the strictest acknowledgement level applies.
         if route.acks == .all { self.route?.acks = .all }
         let start = operations.count
@@ -122,10 +125,10 @@ struct TransactionPlan: Sendable {
         return writer.take()
     }
 
-    /// Returns whether the plan needs to be atomic only within each shard: it has operations, watches nothing, uses no
-    /// quorum table, and all its tables have the transaction scope `shard`.
+    /// Returns whether the plan needs to be atomic only within each shard: it has operations, watches nothing, has no
+    /// condition, uses no quorum table, and all its tables have the transaction scope `shard`.
     func isDivisible(in map: ClusterMap) -> Bool {
-        guard watched.isEmpty, !hasQuorumTable, !steps.isEmpty else { return false }
+        guard watched.isEmpty, !hasCondition, !hasQuorumTable, !steps.isEmpty else { return false }
         var previous = TableID.none
         for step in steps where step.route.table != previous {
             previous = step.route.table

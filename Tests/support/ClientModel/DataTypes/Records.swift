@@ -24,10 +24,14 @@ enum Records: DataType {
     private static func drawWrite(_ target: Target) -> Command? {
         let (mix, key, family) = (target.mix, target.key, target.family)
         let delete = Fields.delete(key, isExact: family.hasLeader, name: "KV.DEL")
-        // All other writes convert an inline hash, which should first be in use for a while.
+        // KV.PUT gives an inline hash pages, and it should first be in use for a while.
         guard family.table != nil || family.mayGrow && family.remainingCommands < 200 else {
             return target.isInTransaction ? delete : nil
         }
+        // The format versions below these may refuse the transaction.
+        let isOnHash = target.isInTransaction && key.mayBeInline
+        if isOnHash, target.formatVersion == 7 { return delete }
+        let hasConditions = !target.isInTransaction || target.formatVersion >= (isOnHash ? 8 : 6)
         let hasAcks = family.hasLeader && target.formatVersion >= 4 && !target.isInTransaction
         let version = family.hasLeader ? family.versions[key.slot] : nil
         return mix.command([
@@ -38,7 +42,7 @@ enum Records: DataType {
                 return hasAcks ? put(key, mix.value(), acks: level) : nil
             },
             "IF": {
-                guard family.hasLeader else { return nil }
+                guard family.hasLeader, hasConditions else { return nil }
                 if version != nil, mix.oneIn(4) { return conditional(delete, on: version) }
                 return conditional(put(key, mix.value()), on: mix.oneIn(4) ? nil : version)
             },
@@ -80,9 +84,11 @@ enum Records: DataType {
         return command
     }
 
+    static let failedCondition = Reply.error(code: "CONDITION")
+
     /// `version`: nil for `IF ABSENT`.
     static func conditional(_ write: Command, on version: Family.Version?) -> Command {
-        let (key, failure) = (write.keys[0], Reply.error(code: "CONDITION"))
+        let (key, failure) = (write.keys[0], failedCondition)
         return .write(write.words + ["IF", version?.token ?? "ABSENT"], key) { store, observed in
             var isMet = store[key].value == version?.values[0]
             if isMet, let version {

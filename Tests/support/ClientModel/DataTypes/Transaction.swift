@@ -43,9 +43,28 @@ final class Transaction {
                                 && store[$0].doubtfulWatchers & (1 << client) != 0)
                     }
                 }
-            return aborts ? .null : body.model(&store, observed)
+            if aborts || observed == .null && Self.mayFailCondition(commands, on: store) {
+                return .null
+            }
+            var changed = store
+            let reply = body.model(&changed, observed)
+            guard reply.elements?.contains(Records.failedCondition) != true else { return .null }
+            store = changed
+            return reply
         }
         return command
+    }
+
+    /// Whether the condition of one of `commands` may fail after the earlier ones have run. The model does not know
+    /// every sequencer.
+    private static func mayFailCondition(_ commands: [Command], on store: Store) -> Bool {
+        var store = store
+        return commands.contains { command in
+            var trial = store
+            _ = command.model(&store, nil)
+            return command.words.contains("IF")
+                && command.model(&trial, Records.failedCondition) == Records.failedCondition
+        }
     }
 
     /// The leader evaluates `commands`, so adding one on a table fails them all. The error is `ERR` if the table's name

@@ -56,6 +56,9 @@ import Testing
 
     @Test func commandsThatCanAddAFieldMayCreateTheHash() {
         let names = CommandTable.ids.filter { $0.traits.createsHash }.map { $0.spec.name }
-        #expect(names == ["hset", "hmset", "hsetnx", "hincrby", "hincrbyfloat", "hsetex"])
+        #expect(
+            Set(names) == [
+                "hset", "hmset", "hsetnx", "hincrby", "hincrbyfloat", "hsetex", "kv.put",
+            ])
     }
 }

@@ -143,6 +143,8 @@ import Testing
 
     @Test func aCommandThatRunsAgainCountsOnce() {
         let client = host.connect()
+        // The router finds these tables only when a node reports them.
+        for name in ["fresh", "newer"] { host.claim(name) }
         _ = host.exchange(client, "HSET fresh a 1", "HLEN fresh", "HLEN missing")
         let replies = host.exchange(client, "MULTI", "ECHO x", "HSET newer a 1", "EXEC")
         #expect(replies.last == "[x 1]")

@@ -41,7 +41,7 @@ import Testing
         #expect(host.exchange(client, "GET b") == ["1"])
     }
 
-    @Test(arguments: ["KV.PUT new k v", "KV.DEL new k"])
+    @Test(arguments: ["KV.PUT new k v IF ABSENT", "KV.DESCRIBE new"])
     func aControllerTimeoutFailsTheWholeTransaction(command: String) {
         let client = host.connect()
         #expect(host.exchange(client, "SET b old") == ["OK"])
@@ -55,7 +55,8 @@ import Testing
         #expect(host.exchange(client, "GET b") == ["old"])
     }
 
-    @Test func clientsShareTheCreationOfATable() {
+    @Test func clientsShareTheCreationOfADatabase() {
+        let host = TestHost(hasKeys: false)
         host.isHolding = true
         let clients = ["a", "b"].map { key in
             host.connect { $0.send(["HSET new \(key) \(key)", "HGET new \(key)"]) }
@@ -65,16 +66,19 @@ import Testing
         host.run()
         host.isHolding = false
         #expect(clients.map { host.exchange($0) } == [["1", "a"], ["1", "b"]])
-        #expect(host.tableRequests.count == 1)
+        #expect(host.tableRequests.count { if case .create = $0 { true } else { false } } == 1)
     }
 
     @Test func aFailedCreationFailsOnlyItsCommand() {
+        let host = TestHost(hasKeys: false)
         host.controllerError = DatabaseError(.unknownOutcome, "no response")
         #expect(host.exchange(host.connect(), "HSET new a 1", "PING") == ["-UNAVAILABLE", "PONG"])
     }
 
-    @Test(arguments: [["KV.PUT h:1 b 2"], ["MULTI", "KV.PUT h:1 b 2", "EXEC"]], [10, 1_000])
-    func aConversionThatLosesRacesIsRetriedUntilTheDeadline(commands: [String], races: Int) {
+    @Test(arguments: [false, true], [10, 1_000])
+    func aConversionThatLosesRacesIsRetriedUntilTheDeadline(isTransaction: Bool, races: Int) {
+        let write = "KV.PUT h:1 b " + String(repeating: "v", count: Limits.valueBytesMax)
+        let commands = isTransaction ? ["MULTI", write, "EXEC"] : [write]
         let client = host.connect()
         #expect(host.exchange(client, "HSET h:1 a 1") == ["1"])
         (host.lostConversions, host.inlineHashes) = (races, ["h:1"])
@@ -83,7 +87,7 @@ import Testing
         let replies = client.takeReplies()
         #expect(replies.count == commands.count)
         #expect(replies.contains { $0.contains("-UNAVAILABLE") } == (races == 1_000), "\(replies)")
-        #expect((host.exchange(client, "HGET h:1 b") == ["2"]) == (races == 10))
+        #expect((host.exchange(client, "HEXISTS h:1 b") == ["1"]) == (races == 10))
     }
 
     @Test func repliesCanBeTurnedOff() {
@@ -113,7 +117,8 @@ import Testing
         #expect(client.takeReplies() == ["OK", "QUEUED", "QUEUED", "[PONG 1]", "1"])
     }
 
-    @Test func execStartsOverAfterCreatingATable() {
+    @Test func execStartsOverAfterCreatingADatabase() {
+        let host = TestHost(hasKeys: false)
         let replies = host.exchange(
             host.connect(), "MULTI", "INCR a", "KV.PUT new k v", "EXEC", "GET a", "HGET new k")
         #expect(replies.dropFirst(4) == ["1", "v"])

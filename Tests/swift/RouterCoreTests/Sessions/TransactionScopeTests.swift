@@ -27,6 +27,12 @@ import Testing
         return client.takeReplies().last
     }
 
+    @Test func aConditionKeepsABlockWhole() {
+        allowDivision()
+        #expect(exec(host.connect(), block + ["KV.PUT t a 1 IF ABSENT"]) == "-ERR")
+        #expect(host.store.writeCount == 0)
+    }
+
     @Test func aTableIsReportedUntilItIsColocated() {
         let client = host.connect()
         #expect(host.exchange(client, "CLIENT SETNAME shop") == ["OK"])
