@@ -119,6 +119,12 @@ public struct SettingsLoader: Sendable {
         var seen: Set<Int> = []
         for item in file.entries {
             let (name, origin) = (item.name, Settings.Origin.file(path: path, line: item.line))
+            // An upgrade restarts a router with the file that the previous release needed until then.
+            if name == "tables.implicit" {
+                warnings.append(
+                    "\(origin): \(name) was removed and has no effect; delete this line")
+                continue
+            }
             guard let index = settings.firstIndex(where: { $0.name == name }) else {
                 let hint =
                     section(of: item.key)
