@@ -128,6 +128,7 @@ def test_hscan_sees_every_record_once(client, any_table):
 @pytest.mark.parametrize("client", [3], indirect=True, ids=["RESP3"])
 def test_lists_pass_over_what_was_deleted(client, table):
     """Thousands of deleted records end a page, and the list goes on behind them."""
+    client.delete(table)
     client.execute_command("KV.CREATE", table, "PARTITION", "HASH", "ENGINE", "LSM")
     keys = [b"key%05d" % number for number in range(9_000)]
     for start in range(0, len(keys), 1_000):
@@ -641,7 +642,6 @@ def test_pipelines_answer_in_order(client, table):
 
 @pytest.mark.parametrize("client", [3], indirect=True, ids=["RESP3"])
 def test_pipelined_commands_for_a_key_take_effect_in_their_order(client, table):
-    client.execute_command("KV.CREATE", table, "ENGINE", "LSM")
     commands = [
         (("HGET", "k"), None), (("HSET", "k", "a"), 1), (("HGET", "k"), b"a"),
         (("HSET", "k", "abc"), 0), (("HSTRLEN", "k"), 3), (("HGET", "k"), b"abc"),

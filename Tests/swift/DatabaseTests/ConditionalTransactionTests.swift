@@ -53,7 +53,7 @@ import Testing
         let debit = "\(other), KV.PUT accounts a 4 IF \(try sequencer("a", cluster))"
         for credit in [
             "KV.PUT accounts z 7 IF \(outdated)", "KV.PUT accounts z 7 IF ABSENT",
-            "KV.DEL accounts z IF \(outdated)", "KV.DEL missing z IF \(outdated)",
+            "KV.DEL accounts z IF \(outdated)", "KV.DEL absent z IF \(outdated)",
         ] {
             #expect(try exec("\(debit), \(credit)", cluster) == .null, "\(other), \(credit)")
         }

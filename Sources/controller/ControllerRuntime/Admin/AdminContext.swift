@@ -61,7 +61,10 @@ extension ClusterViews {
     func findTable(_ name: String) throws(DatabaseError) -> Table {
         let named = controller.tables.elements.filter { $0.name == name }
         guard let table = named.first(where: { $0.state != .dropping }) ?? named.first else {
-            throw DatabaseError(.tableNotFound, "there is no table named \(name)")
+            throw DatabaseError(
+                .tableNotFound,
+                "there is no table named \(name). An ordinary hash is not a table; tables come from"
+                    + " kvctl table create")
         }
         return table
     }

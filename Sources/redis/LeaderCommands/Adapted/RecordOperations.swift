@@ -146,7 +146,7 @@ struct RecordOperations {
         // the condition, or no retry could ever succeed.
         if let field, let start = evaluation.transactionStart,
             try start.value(of: key)?.kind == .hash, let original = try namedField(in: start),
-            original.value == field.value, try start.committedSequencer(of: key) == expected
+            original.value == field.value, try start.sequencer(of: key) == expected
         {
             return
         }

@@ -187,6 +187,10 @@ final class RecordExecutor {
             return pipeline.abortTransaction(
                 transaction.programOverflow ?? transaction.evaluationFailure?.error ?? refusal)
         }
+        // An earlier DEL may find that the hash has become a table, and must drop it before this write runs.
+        guard transaction.isPlanning || pipeline.replies.ring.isEmpty else {
+            return pipeline.postpone(command, .waitingForEarlier)
+        }
         try executors.inlineHashes.changeRecord(
             to: value, if: options.expected, acks: acks, at: route, command, id)
     }

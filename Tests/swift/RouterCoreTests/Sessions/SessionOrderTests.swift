@@ -1,6 +1,7 @@
 // Pipelines, waiting commands and transactions.
 
 import KVBase
+import ShardCore
 import Testing
 
 @testable import RouterCore
@@ -41,7 +42,9 @@ import Testing
         #expect(host.exchange(client, "GET b") == ["1"])
     }
 
-    @Test(arguments: ["KV.PUT new k v IF ABSENT", "KV.DESCRIBE new"])
+    @Test(arguments: [
+        "KV.PUT new k v IF ABSENT", "KV.DEL new k IF 0000000000000001-00000000-00000001",
+    ])
     func aControllerTimeoutFailsTheWholeTransaction(command: String) {
         let client = host.connect()
         #expect(host.exchange(client, "SET b old") == ["OK"])
@@ -72,7 +75,7 @@ import Testing
     @Test func aFailedCreationFailsOnlyItsCommand() {
         let host = TestHost(hasKeys: false)
         host.controllerError = DatabaseError(.unknownOutcome, "no response")
-        #expect(host.exchange(host.connect(), "HSET new a 1", "PING") == ["-UNAVAILABLE", "PONG"])
+        #expect(host.exchange(host.connect(), "SET new 1", "PING") == ["-UNAVAILABLE", "PONG"])
     }
 
     @Test(arguments: [false, true], [10, 1_000])
