@@ -113,8 +113,8 @@ public final class Router {
         quorum.setZone(settings.zone)
         generator = SeededRandom(seed: seed)
         name = max(1, generator.next())
-        memory.router = self
         cursors = CursorTable(seed: generator.next())
+        memory.router = self
     }
 
     /// Updates `now` from the host's clock. Call this once per event.
