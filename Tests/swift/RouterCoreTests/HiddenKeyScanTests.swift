@@ -18,7 +18,8 @@ import Testing
     /// Readable keys end with `!`. With `prefixes` of `[[]]`, that is the rule `*!`.
     private func page(at cursor: UInt64, in world: World, prefixes: [Bytes]) throws -> Page {
         var page = try #require(
-            ScanPage(table: [], cursor: cursor, count: 3, cursors: nil) as ScanPage?)
+            ScanPage(table: [], cursor: cursor, count: 3, cursors: nil, formatVersion: .highest)
+                as ScanPage?)
         while true {
             switch page.next() {
             case .ask(let query):
@@ -35,7 +36,7 @@ import Testing
     func aForgedCursorDoesNotShowWhereAHiddenKeySorts(prefixes: [String]) throws {
         let prefixes = prefixes.map { Bytes($0.utf8) }
         let own = ["token:m1!", "token:m2!"].map { Bytes($0.utf8) }
-        var forged = ScanCursor()
+        var forged = ScanCursor(at: .highest)
         for step in [ScanCursor.Step.byte(UInt8(ascii: "t")), .shared(6), .byte(UInt8(ascii: "2"))]
         {
             let fits = forged.append(step)
