@@ -96,6 +96,7 @@ final class FakeReplica: PushedSnapshotHost {
     var isLeader = true
     var isFailed = false
     let mark = Sequencer.zero
+    let lastQueuedEntry = LogIndex(0)
     let needsResync = false
     let pushedSnapshots: PushedSnapshots? = nil
     let backlog = Backlog()
