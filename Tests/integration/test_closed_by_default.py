@@ -59,7 +59,9 @@ def test_other_hosts_are_refused_and_told_why(site):  # noqa: F811
     assert not [(name, told) for name, (is_in, told) in attempts(site, "m2").items() if is_in or REMEDY not in told]
     site["m2"].call("curl", "--silent", "--noproxy", "*", "--fail", f"http://{site['m1'].ipv4}:7401/livez")
 
-    site["m2"].run("kvctl", "status", "--nodes", f"{site['m1'].ipv4}:7400", "--controllers", site.controllers, "--request-timeout", "2s")
+    assert "node-1" in site["m1"].run("kvctl", "status", "--nodes", f"{site['m1'].ipv4}:7400").stdout
+    assert REMEDY not in site.log("m1", "kvnode")
+    site["m2"].run("kvctl", "status", "--nodes", f"{site['m1'].ipv4}:7400")
     wait_for(lambda: REMEDY in site.log("m1", "kvnode"), what="the node's refusal")
 
     site.start("m2", "kvnode", NODE.format(name="node-2", controllers=site.controllers))
