@@ -3,12 +3,13 @@
 import contextlib
 import csv
 import json
+import socket
 import threading
 import zipfile
 
 import pytest
 from conftest import run, wait_for
-from fake_router import FakeRouter
+from fake_router import FakeRouter, array, bulk
 from test_key_transfer import LATER, exported
 from test_redis_import import redis_server, source
 
@@ -84,16 +85,35 @@ def test_numbers_beyond_those_of_lua_are_exact(cluster, client):
     assert export(cluster, "far")[0]["expires"] == (1 << 62) + 1
 
 
-@pytest.mark.extended
-def test_a_key_too_large_for_one_reply_is_exported_only_while_it_rests(cluster, client, tmp_path):
-    for _ in range(101):
-        client.rpush("huge", *["v"] * 10_000)
-    words = ("keys", "export", "huge", tmp_path / "keys.jsonl", "--database", 7)
-    with repeating(lambda step: client.lset("huge", 0, step)):
-        result = cluster.kvctl(*words, timeout=120)
-    assert result.returncode == REFUSED and "'huge'" in result.stderr and not list(tmp_path.iterdir()), result
-    assert cluster.kvctl(*words, timeout=120).returncode == 0
-    assert sum(len(line["elements"]) for line in exported(words[3].read_text())) == 1_010_000
+def raw_reply(stream):
+    line = stream.readline()
+    count = int(line[1:]) if line[:1] in b"*$" else -1
+    if line[:1] == b"$" and count >= 0:
+        return line + stream.read(count + 2)
+    return line + b"".join(raw_reply(stream) for _ in range(count))
+
+
+@pytest.mark.parametrize("changes", [False, True])
+def test_a_key_too_large_for_one_reply_is_exported_only_if_it_rests(cluster, client, tmp_path, changes):
+    """A relay overstates the length of the list, and can pop from it before each page."""
+    client.rpush("huge", *range(2_000))
+    file = tmp_path / "keys.jsonl"
+    with socket.create_connection(("127.0.0.1", cluster.resp_port), timeout=60) as link, link.makefile("rb") as stream:
+        def relay(words):
+            if words[0] == b"EVAL_RO":
+                return b":2000000\r\n"
+            if words[0] == b"LRANGE" and changes:
+                client.lpop("huge")
+            link.sendall(array(map(bulk, words)))
+            return raw_reply(stream)
+
+        with FakeRouter(fault=relay) as router:
+            result = run("kvctl", "keys", "export", "huge", file, "--database", 7, *router.flags)
+    if changes:
+        assert result.returncode == REFUSED and "'huge'" in result.stderr and not list(tmp_path.iterdir()), result
+    else:
+        assert result.returncode == 0, result
+        assert [int(one) for line in exported(file.read_text()) for one in line["elements"]] == list(range(2_000))
 
 
 def test_a_queue_that_is_consumed_fails_the_copy_from_redis(cluster, client, tmp_path):
