@@ -1,13 +1,14 @@
 // Removed collections free their pages. The simulator also compares the replicas.
 
 import AdminAPI
-import ClusterSimulator
 import ControllerCore
 import KVBase
 import RESP
 import ShardCore
 import SimulatedHosts
 import Testing
+
+@testable import ClusterSimulator
 
 @Suite struct PageSweepTests {
     /// Enough for a list with pages.
@@ -28,7 +29,7 @@ import Testing
     {
         try cluster.run(for: .seconds(5))
         #expect((5_000..<7_500).contains(cluster.storedBytes(of: database)))
-        #expect(cluster.nodes.allSatisfy { $0.metric("kvnode_page_sweep_backlog") == 0 })
+        #expect(cluster.nodes.allSatisfy { $0.host.metric("kvnode_page_sweep_backlog") == 0 })
         let elements = try cluster.say("SELECT \(database), LRANGE kept 0 -1")
         #expect(elements.split(separator: " ").count == 101)
     }
@@ -86,7 +87,7 @@ import Testing
         let cluster = try start()
         defer { cluster.shutDown() }
         func swept() -> Double {
-            cluster.nodes.reduce(0) { $0 + ($1.metric("kvnode_swept_pages_total") ?? 0) }
+            cluster.nodes.reduce(0) { $0 + ($1.host.metric("kvnode_swept_pages_total") ?? 0) }
         }
         try cluster.say("SELECT 1" + (0..<600).map { ", RPUSH l\($0) \(Self.elements)" }.joined())
         #expect(swept() == 0)
