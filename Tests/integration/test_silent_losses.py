@@ -21,19 +21,19 @@ def cluster(tmp_path_factory):
     yield from _running(tmp_path_factory.mktemp("losses"))
 
 
-@pytest.mark.parametrize("kind", ["script", "transaction", "table"])
+@pytest.mark.parametrize("kind", ["script", "transaction", "plan"])
 def test_a_commit_publishes_although_its_connection_is_reset(cluster, kind):
     client = cluster.redis()
-    client.execute_command("KV.CREATE", "orders", "IFMISSING")
     client.set("first", 1)
     port, keys = client.connection_pool.connection_kwargs["port"], [f"{kind}:{number}".encode() for number in range(40)]
     with client.pubsub() as subscriber:
         subscriber.subscribe("changes")
         assert subscriber.get_message(timeout=20)["type"] == "subscribe"
         for number, key in enumerate(keys):
-            write = [b"HSET", b"orders", key, b"1"] if kind == "table" else [b"SET", key, b"1"]
+            # A read of the transaction's own sequencer makes the router send it in another form.
+            body = [[b"HSET", key, b"f", b"1"], [b"KV.GET", key, b"f"]] if kind == "plan" else [[b"SET", key, b"1"]]
             commands = ([[b"EVAL", PUBLISHING.encode(), b"1", key]] if kind == "script"
-                        else [[b"MULTI"], write, [b"PUBLISH", b"changes", key], [b"EXEC"]])
+                        else [[b"MULTI"], *body, [b"PUBLISH", b"changes", key], [b"EXEC"]])
             with socket.create_connection(("127.0.0.1", port), timeout=20) as sender:
                 sender.sendall(b"PING\r\n")
                 sender.recv(16)
@@ -42,7 +42,7 @@ def test_a_commit_publishes_although_its_connection_is_reset(cluster, kind):
                 time.sleep(number % 4 * 0.0003)
 
         def written():
-            return [key for key in keys if (client.hexists("orders", key) if kind == "table" else client.exists(key))]
+            return [key for key in keys if client.exists(key)]
 
         received = []
         while len(received) < max(1, len(written())):
