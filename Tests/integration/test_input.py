@@ -27,7 +27,7 @@ def test_a_value_may_begin_with_a_dash(words, zone):
 
 @pytest.mark.parametrize("name, named", [
     ("KVROUTER_CLIENTS_TLSONLY", "KVROUTER_CLIENTS_TLS_ONLY"), ("KVROUTER_AUTH_PASSWD_FILE", "KVROUTER_AUTH_PASSWORD_FILE"),
-    ("KVROUTER_ZONE_FILE", "KVROUTER_ZONE"), ("KVROUTER_PORT", "KVROUTER_PORT")])
+    ("KVROUTER_NAME_FILE", "KVROUTER_NAME_FILE"), ("KVROUTER_PORT", "KVROUTER_PORT")])
 def test_an_unknown_variable_is_refused(name, named):
     result = run(*ROUTER, env={name: "6380"})
     assert result.returncode == CONFIGURATION and {name, named} <= set(result.stderr.replace(";", "").split()), result
@@ -59,7 +59,8 @@ def test_every_reader_refuses_a_doubtful_password(content, tmp_path):
             (CONFIGURATION, run(*ROUTER, env={"KVROUTER_ADMIN_TOKEN_FILE": str(file)})),
             (CONFIGURATION, run("kvcontrollerd", "--name=c", f"--data={tmp_path}", "--metadata=etcd", "--etcd-user=root",
                                 "--etcd-endpoints=http://127.0.0.1:1", f"--etcd-password-file={file}", "--check-config")),
-            (REFUSED, run("kvctl", "user", "add", "anna", "--controllers=127.0.0.1:1", "--password-file", file))]:
+            (REFUSED, run("kvctl", "user", "login", "anna", "--controllers=127.0.0.1:1", "--fingerprint", "00" * 32,
+                          "--password-file", file, env={"HOME": str(tmp_path)}))]:
         assert result.returncode == code and str(file) in result.stderr and "hunter2" not in result.stderr, result
 
 
