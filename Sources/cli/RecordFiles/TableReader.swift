@@ -312,7 +312,8 @@ struct TableReader {
     private mutating func record(
         _ text: Bytes, _ header: TableHeader, line: Int, _ notes: inout ReadingNotes
     ) throws(FileProblem) -> FileRecord? {
-        if let end = header.end, !field(text, end).isEmpty { awaitsEnd = false }
+        let endsExport = header.end.map { !field(text, $0).isEmpty } ?? false
+        if endsExport { awaitsEnd = false }
         for column in unreportedColumns where !field(text, column).isEmpty {
             let title = header.titles[column]
             notes.ignore(column: title.isEmpty ? "column \(column + 1)" : "'\(title.prefix(40))'")
@@ -324,11 +325,11 @@ struct TableReader {
             return nil
         }
         let value = try cell(text, header.value, line: line, &notes)
-        if header.end == nil {
-            if key.starts(with: Self.byteOrderMark) { notes.repeatedHeaders.add(line) }
-            let isTotal = Self.totalKeys.contains { TableHeader.field(key[...], is: $0) }
-            notes.totalLine = isTotal ? line : nil
+        if header.end == nil, key.starts(with: Self.byteOrderMark) {
+            notes.repeatedHeaders.add(line)
         }
+        let isTotal = Self.totalKeys.contains { TableHeader.field(key[...], is: $0) }
+        notes.totalLine = isTotal && !endsExport ? line : nil
         var deadline: FieldReading.Field?
         if let column = header.deadline {
             deadline = (try cell(text, column, line: line, &notes), column + 1)

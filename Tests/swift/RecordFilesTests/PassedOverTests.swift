@@ -62,6 +62,7 @@ import Testing
 
     @Test func onlyAFinalTotalIsReported() throws {
         #expect(try read("key,value\na,1\nTOTAL,1\n,\n").notes.totalLine == 3)
+        #expect(try read("key,value,end_of_export\na,1,yes\nTotal,1,\n").notes.totalLine == 3)
         #expect(try read("key,value\ntotal,1\nz,1\n").notes.totalLine == nil)
     }
 

@@ -23,6 +23,7 @@ final class InputFile {
     private let start: off_t
     private let signals = SignalWatch()
     private var hasBegun = false
+    private var hasReportedEmpty = false
     /// The buffer most recently read from the file. The bytes before `offset` have already been decompressed.
     private var piece: Bytes = []
     private var offset = 0
@@ -82,6 +83,10 @@ final class InputFile {
     private func begin() throws(Failure) {
         hasBegun = true
         while piece.count < 4, let next = try nextPiece() { piece += next }
+        // A failed export leaves such a file, but so does an earlier release's export of nothing.
+        if piece.isEmpty, !exchange(&hasReportedEmpty, with: true) {
+            Terminal.say("\(name) is empty")
+        }
         guard !Self.foreignSignatures.contains(where: { piece.starts(with: $0) }) else {
             throw Failure(
                 .failure,

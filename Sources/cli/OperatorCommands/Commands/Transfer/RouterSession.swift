@@ -79,9 +79,9 @@ final class RouterSession {
     }
 
     /// Sends `commands` as one pipeline, and returns a result for each. Transient errors are `.failure`, and permanent
-    /// errors are `.success` with an error reply.
+    /// errors are `.success` with an error reply. Each reply may take the request timeout plus `extraSeconds`.
     func exchange(
-        _ commands: [[Bytes]], _ router: RouterConnection
+        _ commands: [[Bytes]], _ router: RouterConnection, extraSeconds: Double = 0
     ) throws(ClientError) -> [Result<RESPReply, ClientError>] {
         var encoded: Bytes = []
         for command in commands { CommandEncoder.append(command, to: &encoded) }
@@ -89,7 +89,8 @@ final class RouterSession {
         var results: [Result<RESPReply, ClientError>] = []
         for _ in commands {
             do throws(ClientError) {
-                results.append(.success(try router.receive(deadline: cluster.deadline)))
+                let deadline = Deadline(seconds: cluster.timeout + extraSeconds)
+                results.append(.success(try router.receive(deadline: deadline)))
             } catch {
                 switch error.kind {
                 case .answered(.unavailable), .answered(.overloaded), .answered(.unknownOutcome):
@@ -105,9 +106,11 @@ final class RouterSession {
 
     /// Like `exchange`, but throws after a transient error of any command.
     func sequence(
-        _ commands: [[Bytes]], _ router: RouterConnection
+        _ commands: [[Bytes]], _ router: RouterConnection, extraSeconds: Double = 0
     ) throws(ClientError) -> [RESPReply] {
-        try exchange(commands, router).map { (result) throws(ClientError) in try result.get() }
+        try exchange(commands, router, extraSeconds: extraSeconds).map {
+            (result) throws(ClientError) in try result.get()
+        }
     }
 
     /// Checks write permissions without writing: queues `writes` in a transaction, where the router checks them, and

@@ -109,7 +109,8 @@ final class KeyspaceConnection: KeyServer {
     func readAtomically(_ commands: [[Bytes]]) throws(Failure) -> RESPReply {
         let all = [redis("UNWATCH"), redis("MULTI")] + commands + [redis("EXEC")]
         return try session.call { (router) throws(ClientError) in
-            try session.sequence(all, router)[all.count - 1]
+            // The leader may compute for `program.time`, and the reply can have over 100 MiB.
+            try session.sequence(all, router, extraSeconds: 60)[all.count - 1]
         }
     }
 
