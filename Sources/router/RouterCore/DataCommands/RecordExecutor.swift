@@ -191,7 +191,7 @@ final class RecordExecutor {
         guard transaction.isPlanning || pipeline.replies.ring.isEmpty else {
             return pipeline.postpone(command, .waitingForEarlier)
         }
-        try executors.inlineHashes.changeRecord(
+        try executors.inlineRecords.changeRecord(
             to: value, if: options.expected, acks: acks, at: route, command, id)
     }
 }

@@ -91,7 +91,12 @@ final class LazyExecutors {
     var inlineHashes: InlineHashExecutor {
         invariant(
             !evaluation.evaluatesAllHashes, "a hash that is not a table must run as a program")
-        return existing.inlineHashes
+        return inlineRecords
+    }
+
+    /// The same executor for `KV.` writes, which need it at every format version if the hash cannot get pages.
+    var inlineRecords: InlineHashExecutor {
+        existing.inlineHashes
             ?? store(
                 InlineHashExecutor(
                     keyspace, transaction, pipeline, evaluation, tableWaiter, sender, replay),
