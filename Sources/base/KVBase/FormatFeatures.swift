@@ -141,17 +141,19 @@ extension FormatVersion {
 
     // MARK: Version 8
 
-    /// The first format version in which a failed `IF` aborts the whole transaction that contains it.
+    /// The first format version in which a failed `IF` on a hash that is not a table aborts its whole transaction.
     @inlinable public static var abortingConditions: Self { .eighth }
-    /// The first format version in which `KV.PUT` creates an ordinary hash for a missing name.
+    /// The first format version in which a transaction can run `KV.PUT` on a hash that cannot get pages.
     @inlinable public static var recordsInHashes: Self { .eighth }
-    /// The first format version in which the write that removes a collection queues its pages for deletion.
-    @inlinable public static var pageQueue: Self { .eighth }
     /// The first format version in which nodes report how many keys have a TTL.
     @inlinable public static var expiryCounts: Self { .eighth }
     /// The first format version in which a stream's consumers have both the time of their last attempt and that of
     /// their last delivery.
     @inlinable public static var consumerActivity: Self { .eighth }
-    /// The first format version in which a key can be read whole from one view of its shard.
-    @inlinable public static var keyViews: Self { .eighth }
+    /// The first format version in which scan cursors have at most 14 digits.
+    @inlinable public static var shortCursors: Self { .eighth }
+    /// The first format version in which the retry of a blocked `XREAD` marks its IDs.
+    @inlinable public static var markedReads: Self { .eighth }
+    /// The first format version in which routers report lost messages of committed writes to the pub/sub hub.
+    @inlinable public static var lossReports: Self { .eighth }
 }
