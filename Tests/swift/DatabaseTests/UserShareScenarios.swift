@@ -13,7 +13,7 @@ import Testing
 @Suite struct UserShareScenarios {
     private static let password = "long-enough-password"
 
-    private func start(_ version: FormatVersion = .seventh) throws -> SimulatedCluster {
+    private func start(_ version: FormatVersion = .highest) throws -> SimulatedCluster {
         var configuration = ClusterConfiguration()
         configuration.controllerOptions.initialFormat = version
         let cluster = try SimulatedCluster.start(configuration)

@@ -54,7 +54,7 @@ final class TestHost: RouterHost {
 
     init(
         seed: UInt64 = 1, hubs: TestHubs = TestHubs(), hasKeys: Bool = true,
-        formatVersion: FormatVersion = .sixth,
+        formatVersion: FormatVersion = .highest,
         _ configure: (inout RouterSettings) -> Void = { _ in }
     ) {
         self.hubs = hubs
