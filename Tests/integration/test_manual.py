@@ -251,7 +251,8 @@ def test_settings_exist(cluster):
     unknown = {f"{name(page)}: {setting}" for page in FOR_USERS
                for setting in re.findall(r"`([a-z]+(?:[.-][a-z]+)*\.[a-z-]+)(?: = [^`]*)?`", prose(page))
                if setting not in known and setting.replace(".", "-") not in flags and not FILES.match(setting)}
-    assert len(flags) > 50 and not unknown
+    # Upgrade steps must name the settings that a release has removed.
+    assert len(flags) > 50 and unknown == {"CHANGELOG.md: tables.implicit"}
 
 
 @pytest.mark.docs

@@ -10,7 +10,7 @@ import SimulatedHosts
 import Testing
 
 @Suite struct SplitKeyspaceTests {
-    private static let versions = [FormatVersion.sixth, .seventh]
+    private static let versions = [FormatVersion.sixth, .seventh, .highest]
     private static let increments = "MULTI, HINCRBY a:1 n 1, HINCRBY z:1 n 1, EXEC"
 
     /// `_keys` is split at `m`. Its shards and the table `t` are in one group.

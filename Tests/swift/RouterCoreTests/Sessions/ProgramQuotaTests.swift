@@ -10,7 +10,7 @@ import WireProtocol
 
 /// The user `reports` may send 100 requests per second, which gives its window ten places.
 @Suite struct ProgramQuotaTests {
-    private let host = TestHost(formatVersion: .seventh)
+    private let host = TestHost()
     private var answeredCount = 0
 
     init() {

@@ -27,7 +27,7 @@ import WireProtocol
 
     // MARK: Executing and waiting
 
-    private var host = TestHost(formatVersion: .seventh) { $0.slowRequest = .milliseconds(50) }
+    private var host = TestHost { $0.slowRequest = .milliseconds(50) }
 
     /// The executed and waited milliseconds of each entry, after its command.
     private var times: [String] {
@@ -118,7 +118,7 @@ import WireProtocol
     }
 
     @Test mutating func theKeysOfEvaluatedCommandsAreRedactedToo() throws {
-        host = TestHost(formatVersion: .seventh) {
+        host = TestHost {
             ($0.slowRequest, $0.redactsKeys) = (.milliseconds(50), true)
         }
         try answerProgram(try hold("SADD secret a"), replyCount: 1)

@@ -8,7 +8,7 @@ import Testing
 @testable import RouterCore
 
 @Suite struct TransactionScopeTests {
-    private let host = TestHost(formatVersion: .seventh)
+    private let host = TestHost()
     /// Its first part is for node 1, and its second for node 2.
     private let block = ["HINCRBY t a 1", "HINCRBY t x 10", "PING", "HINCRBY t a 1"]
 
