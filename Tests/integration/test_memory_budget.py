@@ -108,3 +108,15 @@ def test_a_router_outlasts_clients_that_do_not_read_or_finish(tmp_path):
         assert mebibytes(pid, "VmHWM") < 800
         sockets.close()
         wait_for(lambda: mebibytes(pid) < 60, what="the return of the memory")
+
+
+def test_replies_that_a_client_has_read_no_longer_count(tmp_path):
+    """Pipelined transactions return more than the router's whole budget, 10 MB at a time."""
+    with limited(tmp_path / "cluster", "router-1") as (cluster, _):
+        client = connect(cluster, 1)
+        client.rpush("list", *[VALUE] * 5)
+        connection = client.connection_pool.make_connection()
+        transaction = [("MULTI",), ("LRANGE", "list", 0, -1), ("LRANGE", "list", 0, -1), ("EXEC",)]
+        connection.send_packed_command(connection.pack_commands(transaction * 70))
+        for _ in range(70):
+            assert [connection.read_response() for _ in transaction][-1] == [[VALUE] * 5] * 2

@@ -103,6 +103,7 @@ extension Router {
     /// Starts the waiting fetches that fit the memory budget, and polls for the others. A read is refused once it has
     /// waited too long. A write has been applied, so it starts by then, one at a time, at the cost of other clients.
     private func startFetches() {
+        var hasOverdueWrite = false
         for fetch in incoming.waiting {
             let isOverdue = now - fetch.receivedAt >= Self.fetchDelayMax
             let isTooLarge = fetch.byteCount > memory.bytesMax
@@ -112,12 +113,14 @@ extension Router {
                 var error = isTooLarge ? memory.tooLarge : memory.exhausted
                 if !fetch.isRead { error.code = .unknownOutcome }
                 end((fetch, nil), failure: error)
-            } else if memory.admit(fetch.byteCount, for: fetch.user) {
+            } else if !hasOverdueWrite, memory.admit(fetch.byteCount, for: fetch.user) {
                 incoming.start(fetch)
             } else if isOverdue, incoming.started.isEmpty {
                 memory.didGrow(by: fetch.byteCount)
                 incoming.start(fetch)
             } else {
+                // Later fetches must not keep it waiting until the node discards its replies.
+                hasOverdueWrite = hasOverdueWrite || isOverdue
                 core.extendDeadlines(of: fetch.client, now: now)
             }
         }

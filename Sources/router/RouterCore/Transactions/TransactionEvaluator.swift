@@ -67,6 +67,8 @@ final class TransactionEvaluator {
     private let programSender: ProgramSender
 
     @exclusivity(unchecked) private var pending: Pending?
+    /// The replies of the committed transaction. Each is dropped once it is written, so that it takes memory only once.
+    private var unwritten: [Bytes] = []
 
     init(
         _ connection: Connection, _ keyspace: Keyspace, _ transaction: ClientTransaction,
@@ -314,26 +316,29 @@ final class TransactionEvaluator {
             pubSub.publish(message, slot: slot, isCommitted: true)
         }
         programSender.didCommit(result)
-        finish(pending.commands, with: result.replies, from: 0, isLarge: isLarge)
+        unwritten = result.replies
+        finish(pending.commands, from: 0, isLarge: isLarge)
     }
 
     /// Writes the replies to `commands`, beginning at index `start`. If `isLarge`, the writing is spread over several
     /// turns.
-    private func finish(
-        _ commands: [QueuedCommand], with replies: [Bytes], from start: Int, isLarge: Bool
-    ) {
+    private func finish(_ commands: [QueuedCommand], from start: Int, isLarge: Bool) {
         var byteCount = 0
         for index in start..<commands.count {
             if isLarge, byteCount > Self.turnReplyBytes || index - start == Self.turnRepliesMax {
                 let next = pipeline.destination(commands[index].slot, 0)
                 return pipeline.schedule(after: .milliseconds(1), for: next) { [unowned self] in
-                    finish(commands, with: replies, from: index, isLarge: true)
+                    finish(commands, from: index, isLarge: true)
                 }
             }
-            byteCount += replies[index].count
-            programSender.finish(
-                commands[index], with: replies[index], chargedSlot: commands[0].slot)
+            let reply = exchange(&unwritten[index], with: [])
+            byteCount += reply.count
+            programSender.finish(commands[index], with: reply, chargedSlot: commands[0].slot)
+            // The reply now counts as output. The length prefixes keep the rest above 0, and so admitted.
+            pipeline.fetchedBytes = max(0, pipeline.fetchedBytes - reply.count)
         }
+        // The next transaction of a pipeline may already run, in which case no flush ends the count.
+        (unwritten, pipeline.fetchedBytes) = ([], 0)
     }
 
     /// Handles a program that failed without effect. Unless the transaction requires a program, EXEC runs again with
