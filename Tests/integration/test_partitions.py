@@ -42,7 +42,7 @@ class NetworkCluster(Cluster):
     SPARES = ()
 
     def __init__(self, directory, environment=None):
-        self.directory, self.environment = directory, OPEN_CLUSTER | (environment or {})
+        self.directory, self.environment = directory, environment or {}
         self.net = next(itertools.filterfalse(is_in_use, itertools.islice(NETWORKS, 256)))
         self.machines, self.processes = None, {}
         #: By receiver, the senders that it does not hear.
@@ -82,7 +82,8 @@ class NetworkCluster(Cluster):
             self.processes[name] = subprocess.Popen(
                 self.machines[name].command(*self.command(name)),
                 stdout=log, stderr=log, stdin=subprocess.DEVNULL, start_new_session=True,
-                env=os.environ | NO_DISK_NOTICE | NO_GRAY_DETECTION | NO_HANDOVERS | NO_TRAFFIC_DETECTION | self.environment)
+                env=os.environ | OPEN_CLUSTER | NO_DISK_NOTICE | NO_GRAY_DETECTION | NO_HANDOVERS | NO_TRAFFIC_DETECTION
+                | self.environment)
 
     def command(self, name):
         """The program of a host and its arguments."""

@@ -86,10 +86,12 @@ final class ControllerBench {
         _ name: String, node: NodeID = .none, cluster: UInt64 = 0, incarnation: UInt64 = 1,
         zone: String = "", isSpare: Bool = false
     ) -> NodeRegistration {
-        NodeRegistration(
+        var registration = NodeRegistration(
             node: node, cluster: cluster, incarnation: incarnation, name: name,
             rpcAddress: "\(name):1", adminAddress: "\(name):2", zone: zone, isSpare: isSpare,
             diskPaths: ["/disk"])
+        registration.formatVersions = .supported()
+        return registration
     }
 
     @discardableResult

@@ -114,7 +114,6 @@ import Testing
     /// The nodes that were taken for lost run after all, unheard here.
     @Test func aRevivalEndsOnceItsReplicaFollowsALeader() throws {
         let bench = try ControllerBench.threeNodes()
-        bench.controller.records.formatUpgrade = FormatUpgrade(formatVersion: .second)
         /// Only node 3 is heard. Returns how often it is told to go on alone.
         func pass(_ duration: Nanoseconds, following leader: ReplicaID) -> Int {
             let end = bench.now + duration
@@ -140,7 +139,6 @@ import Testing
     /// more.
     private func unsent() throws -> ControllerBench {
         let bench = try ControllerBench.threeNodes()
-        bench.controller.records.formatUpgrade = FormatUpgrade(formatVersion: .second)
         let end = bench.now + .seconds(6)
         while bench.now < end {
             bench.beat(1, node: 1, [ControllerBench.report(replica: 1, term: 1, last: (1, 10))])
@@ -224,7 +222,6 @@ import Testing
     /// Of three replicas two are lost, the log ends at entry 10, and the first goes on alone.
     private func revived() throws -> ControllerBench {
         let bench = try ControllerBench.threeNodes()
-        bench.controller.records.formatUpgrade = FormatUpgrade(formatVersion: .second)
         for node: UInt64 in 2...3 { bench.step(.connectionClosed(ConnectionID(node))) }
         pass(.seconds(6), in: bench, leads: false)
         bench.step(.operationRequest(RequestID(1), .revive(GroupID(1), from: nil)))
@@ -290,7 +287,6 @@ import Testing
     @Test(arguments: [(0, 0), (10, 0), (10, 1)] as [(UInt64, UInt32)])
     func theLastReplicaMayTakeItselfForALearner(entries: UInt64, leader: UInt32) throws {
         let bench = try ControllerBench.threeNodes()
-        bench.controller.records.formatUpgrade = FormatUpgrade(formatVersion: .second)
         var report = ControllerBench.report(replica: 3, term: 1, last: (min(1, entries), entries))
         (report.role, report.leader) = (.learner, ReplicaID(leader))
         var effects: [ControllerEffect] = []
@@ -332,7 +328,6 @@ import Testing
     /// Node 2 was put back from a copy, and has more than node 3, which lagged for long.
     @Test func aReplicaThatLacksEntriesMayHaveTheMost() throws {
         let bench = try ControllerBench.threeNodes()
-        bench.controller.records.formatUpgrade = FormatUpgrade(formatVersion: .second)
         var older = ControllerBench.report(replica: 2, term: 1, last: (1, 14))
         older.role = .learner
         for _ in 0..<50 {
@@ -350,7 +345,6 @@ import Testing
     /// Node 4 was to take the place of node 3, which lagged, and has caught up.
     @Test func aNewReplicaThatIsAheadOfTheSurvivorIsKept() throws {
         let bench = try ControllerBench.threeNodes()
-        bench.controller.records.formatUpgrade = FormatUpgrade(formatVersion: .second)
         var registration = ControllerBench.registration("node-4")
         registration.formatVersions = .supported()
         bench.register(4, registration)
@@ -448,7 +442,6 @@ import Testing
     /// The third node never created its replica, and says so when the group is already without it.
     @Test func aLateOutcomeOfAReplicaThatIsGoneChangesNothing() throws {
         let bench = try ControllerBench.threeNodes(hosts: 2)
-        bench.controller.records.formatUpgrade = FormatUpgrade(formatVersion: .second)
         var alone = ControllerBench.report(replica: 1, leads: true, term: 2, last: (2, 11))
         alone.members = [
             MemberReport(
