@@ -40,6 +40,9 @@ final class ClusterSimulation {
         var raisesLevels = true
         /// Nodes have a place for backups of the data.
         var backsUpData = false
+
+        /// For tests of what a cluster refuses or does before its upgrade.
+        static var firstFormat: Self { Self(raisesLevels: false) }
     }
 
     /// What a node has stored, apart from its identity.

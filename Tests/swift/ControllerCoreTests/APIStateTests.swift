@@ -13,9 +13,7 @@ private func token(_ name: String, hash: Bytes = [1], expiresAt: UInt64? = nil) 
 
 @Suite struct APIStateTests {
     private func bench(_ formatVersion: FormatVersion = .highest) throws -> ControllerBench {
-        let bench = try ControllerBench()
-        bench.controller.records.formatUpgrade = FormatUpgrade(formatVersion: formatVersion)
-        return bench
+        try ControllerBench(newCluster: NewCluster(formatVersion: formatVersion))
     }
 
     private func refusal(_ change: APIChange, _ bench: ControllerBench) -> ErrorCode? {

@@ -144,8 +144,7 @@ private struct Sample {
 
     @Test(arguments: [FormatVersion.first, .third, .fifth, .sixth])
     func anEventIsKnownAtEveryLevelAndStoredFromTheSixth(formatVersion: FormatVersion) throws {
-        let bench = try ControllerBench.threeNodes()
-        bench.controller.records.formatUpgrade = FormatUpgrade(formatVersion: formatVersion)
+        let bench = try ControllerBench.threeNodes(formatVersion: formatVersion)
         bench.step(.connectionClosed(ConnectionID(1)))
         let entry = try #require(
             bench.store.durable.decisions.last {

@@ -130,12 +130,14 @@ final class ControllerBench {
     /// Three nodes on connections 1...3 with one group whose replica 1, on node 1, leads in term 1. Nodes beyond
     /// `hosts` did not create their replicas.
     static func threeNodes(
-        hosts: UInt32 = 3, _ adapt: (inout ControllerSettings) -> Void = { _ in }
+        hosts: UInt32 = 3, formatVersion: FormatVersion = .highest,
+        _ adapt: (inout ControllerSettings) -> Void = { _ in }
     ) throws -> ControllerBench {
         var settings = ControllerSettings(name: "controller-1")
         settings.groupsInitial = 1
         adapt(&settings)
-        let bench = try ControllerBench(settings)
+        let bench = try ControllerBench(
+            settings, newCluster: NewCluster(formatVersion: formatVersion))
         for node: UInt32 in 1...3 {
             bench.register(UInt64(node), registration("node-\(node)"))
             bench.beat(UInt64(node), node: node)

@@ -27,7 +27,7 @@ import Testing
     }
 
     @Test func belowLevelSixACheckIsOnlyText() throws {
-        let bench = try ControllerBench()
+        let bench = try ControllerBench(newCluster: NewCluster(formatVersion: .fifth))
         try #require(bench.controller.formatVersion < .sixth)
         var effects = ControllerEffects()
         bench.controller.withParts(into: &effects) { $1.decide("balanced", check: check, in: $0) }

@@ -12,8 +12,7 @@ import Testing
     typealias Bench = ControllerBench
 
     private static func bench(_ formatVersion: FormatVersion = .third) throws -> Bench {
-        let bench = try Bench.threeNodes()
-        bench.controller.records.formatUpgrade = FormatUpgrade(formatVersion: formatVersion)
+        let bench = try Bench.threeNodes(formatVersion: formatVersion)
         bench.step(.clock(1_000_000))
         return bench
     }
@@ -210,8 +209,7 @@ import Testing
 
     @Test(arguments: [FormatVersion.fifth, .sixth])
     func theNextControllerDoesNotLogAnOpenFindingAgain(formatVersion: FormatVersion) throws {
-        let bench = try Self.bench()
-        bench.controller.records.formatUpgrade = FormatUpgrade(formatVersion: formatVersion)
+        let bench = try Self.bench(formatVersion)
         let links = EventLinks(
             primary: [.init("node", "x")], related: [.init("table", "a"), .init("table", "b")])
         var finding = ObservedFinding(code: "RK020", text: "x is down for 5 s", links: links)

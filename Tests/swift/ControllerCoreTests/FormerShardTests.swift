@@ -17,6 +17,8 @@ import Testing
     ) -> ClusterSimulation {
         var options = Base.options()
         options.settings.releaseAfter = keeps
+        // A handover leaves no former copy.
+        options.settings.allowsHandovers = false
         options.settings.groupsInitial = groups
         return Base.cluster(seed: seed, options)
     }
@@ -59,8 +61,8 @@ import Testing
     @Test func aClockThatWasAheadKeepsNoCopyForEver() {
         let simulation = Self.cluster(seed: 9, keeps: .seconds(60))
         func setClock(ahead: UInt64) {
-            simulation.send(
-                .clock(1_800_000_000_000 + simulation.now.nanoseconds / 1_000_000 + ahead))
+            simulation.clockOrigin = 1_800_000_000_000 + ahead
+            simulation.sendClock()
         }
         setClock(ahead: 86_400_000)
         simulation.operate(1, .move(ShardID(1), to: .any))

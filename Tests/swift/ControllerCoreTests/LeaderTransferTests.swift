@@ -107,8 +107,10 @@ import Testing
 
     // MARK: In a cluster
 
-    private func cluster(groups: Int) -> ClusterSimulation {
-        var options = ClusterSimulation.Options()
+    private func cluster(groups: Int, _ options: ClusterSimulation.Options = .init())
+        -> ClusterSimulation
+    {
+        var options = options
         options.settings.groupsInitial = groups
         let simulation = ClusterSimulation(seed: 5, options)
         simulation.run(for: .seconds(15))
@@ -182,7 +184,7 @@ import Testing
     }
 
     @Test func belowLevelSixATransferIsOnlySuggested() throws {
-        let simulation = cluster(groups: 1)
+        let simulation = cluster(groups: 1, .firstFormat)
         try #require(try #require(simulation.controller).formatVersion < .sixth)
         let followers = propose(in: simulation, mode: "propose")
         #expect(simulation.leader(of: group) != followers[0].id)

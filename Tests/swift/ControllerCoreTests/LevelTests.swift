@@ -115,7 +115,7 @@ import Testing
 
     /// Only the next level brings the way to go on without them.
     @Test func nodesWhoseGroupsLostTheirMajorityCannotBeReplaced() throws {
-        let bench = try ControllerBench.threeNodes()
+        let bench = try ControllerBench.threeNodes(formatVersion: .first)
         #expect(!bench.controller.daemons.contains { $0.isIrreplaceable })
         for node: UInt64 in 2...3 { bench.step(.connectionClosed(ConnectionID(node))) }
         let end = bench.now + .seconds(6)
@@ -128,7 +128,7 @@ import Testing
     }
 
     @Test func finishWaitsUntilAllDaemonsAreKnown() throws {
-        let bench = try ControllerBench.threeNodes()
+        let bench = try ControllerBench.threeNodes(formatVersion: .seventh)
         let effects = bench.step(.operationRequest(RequestID(1), .finishUpgrade(without: [])))
         let errors = effects.compactMap { effect -> DatabaseError? in
             guard case .operationResponse(_, .failure(let error)) = effect else { return nil }
@@ -219,7 +219,7 @@ import Testing
 
     /// In a cluster with a router that is still to be upgraded.
     private func upgrading() throws -> ControllerBench {
-        let bench = try ControllerBench()
+        let bench = try ControllerBench(newCluster: NewCluster(formatVersion: .first))
         let old = FormatUpgrade.Daemon(
             kind: .router, name: "r", version: "", formatVersions: .first, isUp: true, marked: nil)
         bench.step(.clock(1_800_000_000_000))

@@ -13,12 +13,13 @@ import Testing
     /// One shard with 9,600 requests/s and 96 MiB, on three nodes.
     private func busyShard(spares: Int = 0, _ settings: (String, String)...) -> ClusterSimulation {
         let simulation = HotShardTests.cluster(
-            seed: 81, .even(96, rate: 100, bytes: 1 << 20), spares: spares, rate: nil)
+            seed: 81, .even(96, rate: 100, bytes: 1 << 20), spares: spares, rate: nil
+        ) { $0.settings.allowsHandovers = false }
         for (name, value) in settings { ask(simulation, .configure(name: name, value: value)) }
         return simulation
     }
 
-    /// Like `busyShard`, at the highest level. The load starts once that is reached.
+    /// Like `busyShard`, with handovers. The load starts once the cluster is formed.
     private func upgraded(
         _ traffic: SimulatedTraffic = .even(96, rate: 100, bytes: 1 << 20),
         _ change: (inout ClusterSimulation.Options) -> Void = { _ in }

@@ -104,7 +104,7 @@ import Testing
         let request = Self.create()
         #expect(TableRules.objection(to: request, splitBytesMax: 1, at: .fourth)?.code == .refused)
         #expect(TableRules.objection(to: request, splitBytesMax: 1, at: .fifth) == nil)
-        let simulation = ClusterSimulation(seed: 3, ClusterSimulation.Options())
+        let simulation = ClusterSimulation(seed: 3, .firstFormat)
         simulation.run(for: .seconds(4))
         simulation.request(1, .number)
         simulation.run(for: .seconds(1))

@@ -14,9 +14,7 @@ private let quota = Quota(shop, QuotaAmounts(requests: 1_000))
 
 @Suite struct QuotaTests {
     private func bench(_ formatVersion: FormatVersion = .highest) throws -> ControllerBench {
-        let bench = try ControllerBench()
-        bench.controller.records.formatUpgrade = FormatUpgrade(formatVersion: formatVersion)
-        return bench
+        try ControllerBench(newCluster: NewCluster(formatVersion: formatVersion))
     }
 
     private func refusal(_ change: QuotaChange, _ bench: ControllerBench) -> String? {

@@ -81,7 +81,6 @@ import Testing
     @Test(arguments: [false, true])
     func aReplacedReplicaIsDeletedOnlyWhileItsGroupHasAMajority(hasMajority: Bool) throws {
         let bench = try displaced()
-        bench.controller.records.formatUpgrade = FormatUpgrade(formatVersion: .second)
         if !hasMajority { bench.step(.connectionClosed(ConnectionID(2))) }
         bench.beat(4, node: 4, incarnation: 4)
         bench.controller.records.pendingDeletions.add(

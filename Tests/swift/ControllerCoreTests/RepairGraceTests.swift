@@ -88,7 +88,7 @@ import Testing
     }
 
     @Test func belowFormatVersion7NothingIsAwaitedOrStored() {
-        var options = ClusterSimulation.Options()
+        var options = ClusterSimulation.Options.firstFormat
         options.spares = 1
         let simulation = ClusterSimulation(seed: 1, options)
         simulation.run(for: .seconds(4))

@@ -166,7 +166,9 @@ import Testing
     }
 
     @Test func zonesAreApartAgainOnceThatIsPossible() {
-        let simulation = cluster(seed: 2, nodes: 3, spares: 1, zones: ["a", "b", "c", "a"])
+        let simulation = cluster(seed: 2, nodes: 3, spares: 1, zones: ["a", "b", "c", "a"]) {
+            $0.settings.repairGrace = .seconds(20)
+        }
         simulation.crash(node: 1)
         simulation.run(for: .seconds(40))
         // Better two replicas in one zone than two replicas.

@@ -128,7 +128,10 @@ import Testing
     }
 
     @Test func coldShardsAreOnlyProposedBelowFormatVersionSeven() {
-        let simulation = HotShardTests.cluster(seed: 63, .even(40, rate: 100), slow)
+        let simulation = HotShardTests.cluster(seed: 63, .even(40, rate: 100)) {
+            slow(&$0)
+            $0.raisesLevels = false
+        }
         configure(simulation, [("merge.sustain", "60s"), ("merge.quiet", "60s")])
         simulation.run(for: .seconds(60))
         simulation.traffic?.setRate(1)

@@ -16,7 +16,7 @@ final class SecurityBench {
     static let clock: UInt64 = 1_800_000_000_000
 
     init(store: SimulatedStore = SimulatedStore(), accepts: Bool = true) throws {
-        bench = try ControllerBench(store: store)
+        bench = try ControllerBench(store: store, newCluster: NewCluster(formatVersion: .first))
         bench.controller.records.formatUpgrade = FormatUpgrade(formatVersion: .third)
         bench.step(.clock(Self.clock))
         if accepts { try ask(.accept(Self.authority(1))) }

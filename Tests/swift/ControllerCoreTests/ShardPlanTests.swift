@@ -130,7 +130,9 @@ import Testing
     }
 
     @Test func cutsWhereTheLoadIsHalved() throws {
-        let simulation = Base.cluster(seed: 22)
+        var options = Base.options()
+        options.settings.allowsHandovers = false
+        let simulation = Base.cluster(seed: 22, options)
         let half = Bytes("e".utf8)
         let middle = Bytes("g".utf8)
         simulation.sizes[ShardID(1)] = ShardReport(

@@ -12,7 +12,6 @@ import Testing
 
     init() throws {
         bench = try ControllerBench.threeNodes { $0.tablesMax = 12 }
-        bench.controller.records.formatUpgrade = FormatUpgrade(formatVersion: .fairShares)
     }
 
     /// Returns how many of `count` new tables are accepted.

@@ -221,7 +221,7 @@ import ValueCore
     }
 
     @Test func olderClustersRefuse() {
-        let simulation = Base.cluster(seed: 7)
+        let simulation = Base.cluster(seed: 7, .firstFormat)
         simulation.operate(1, .restoreTable(Self.wanted()))
         simulation.operate(2, .backUpData)
         simulation.operate(3, .drill(table: nil))

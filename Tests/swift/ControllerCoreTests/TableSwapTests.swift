@@ -176,7 +176,7 @@ import ValueCore
             simulation.operate(1, .swapTables("live", other))
             #expect(Self.code(1, simulation) == code, "\(other)")
         }
-        let older = ShardOperationTests.cluster(seed: 1)
+        let older = ShardOperationTests.cluster(seed: 1, .firstFormat)
         older.request(9, Tests.create("u"))
         older.run(for: .seconds(1))
         older.operate(1, .swapTables("t", "u"))

@@ -15,9 +15,11 @@ import Testing
         simulation.run(for: .seconds(3))
     }
 
-    /// One table with 6,000 requests/s and 40 GiB, all in one group.
+    /// One table with 6,000 requests/s and 40 GiB, all in one group. From format version 7, `ColocationTests` apply instead.
     private func cluster(cut: String? = nil, hasTransactions: Bool = true) -> ClusterSimulation {
-        let simulation = HotShardTests.cluster(seed: 7, .even(40, bytes: 1 << 30), rate: nil)
+        let simulation = HotShardTests.cluster(seed: 7, .even(40, bytes: 1 << 30), rate: nil) {
+            $0.raisesLevels = false
+        }
         if let cut {
             ask(simulation, .split(SplitRequest(table: "t", at: Bytes(cut.utf8), to: nil)))
         }
