@@ -143,6 +143,11 @@ struct TableReader {
                     "the header contains several possible separators: choose one with --separator")
         }
         if let header = found.first {
+            // Even the export of an empty table ends its header row.
+            guard row?.lineEnds != 0 else {
+                throw FileProblem(
+                    line: line, message: "the file is truncated: it ends within its header row")
+            }
             use(header, isQuoted: text[position] == RowScanner.quote)
             hasReturns = hasReturns || scanner.endsWithReturn
             notes.rowsAboveHeader = rowsAbove

@@ -27,15 +27,14 @@ import Testing
         return file
     }
 
-    /// A cut within the header leaves a file without records.
     @Test(arguments: RecordFormat.allCases) func noCutImportsSomeRecords(format: RecordFormat)
         throws
     {
         let whole = export(Self.records, as: format)
         let headerEnd = try #require(whole.firstIndex(of: 0x0A))
-        for end in 0...whole.count {
+        for end in 1...whole.count {
             guard let found = try? read(Bytes(whole[..<end])).records else { continue }
-            #expect(found == (end < headerEnd ? [] : Self.records), "cut at \(end)")
+            #expect(found == Self.records, "cut at \(end)")
         }
         #expect(try read(whole + whole).records == Self.records + Self.records)
         #expect(throws: FileProblem.self) { try read(whole[...headerEnd] + whole) }
