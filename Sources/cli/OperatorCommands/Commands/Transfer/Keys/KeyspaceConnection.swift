@@ -164,7 +164,8 @@ final class KeyspaceConnection: KeyServer {
             try session.queueAndDiscard([redis("KV.CREATE") + [name]], router)
         }
         // A transaction refuses the command in any case, but checks the permission first.
-        for case .success(.error(let message)) in results where message.hasPrefix("NOPERM ") {
+        for case .success(.error(let message)) in results
+        where message.prefix(while: { $0 != " " }) == "NOPERM" {
             throw Failure(key: name, message)
         }
     }
