@@ -275,7 +275,7 @@ def test_while_none_acts_only_who_is_proven_sees_more_than_readiness(closed):
 
     for browser, readiness in ((at_node, "It is ready"), (at_standby, "It is not ready")):
         page = page_with(readiness, browser)
-        assert "requires authentication" in page and "kvctl status --nodes HOST:PORT" in page
+        assert "only to authenticated callers" in page and "kvctl status --nodes HOST:PORT" in page
         assert not re.search(r"node-\d|controller-\d|127\.0\.0\.1|<table|href", page), page
 
     page_with(f'href="https://{standby["admin"]}/runbooks/KVControllerNotServing.md"', at_node, Authorization=proof)

@@ -352,12 +352,13 @@ def test_commands_of_the_released_pages(calm_cluster, released):
         text = re.sub(r"^```\w.*?^```$", "", page.read_text(), flags=re.DOTALL | re.MULTILINE)
         for block in re.findall(r"^```\n(.*?)^```$", text, re.DOTALL | re.MULTILINE):
             looks |= set(re.findall(r"^kvctl [^#\n]*[^#\s]", block, re.MULTILINE))
-    assert len(looks) == {"0.1": 21, "0.3": 31, "0.4": 38}[released.name]
+    assert len(looks) == {"0.1": 21, "0.3": 31, "0.4": 38, "0.5": 45}[released.name]
     calm_cluster.wait_until_risen()
     shell = Shell(calm_cluster)
     for look in sorted(looks):
-        if look.startswith(("kvctl restore --data ", "kvctl cluster ")) or "HOST:PORT" in look:
-            # Needs an empty cluster and the backup of a lost one, or hosts.
+        if look.startswith(("kvctl restore --data ", "kvctl cluster ", "kvctl keys salvage ", "kvctl table verify _db1")) \
+                or "HOST:PORT" in look or "--before-drop" in look:
+            # Needs an empty cluster and the backup of a lost one, hosts, a damaged database or a dropped table.
             check_accepted(look)
             continue
         named = re.sub(r"\b(group|shard) ID", lambda match: f"{match[1]} {match[1].upper()}", look)
