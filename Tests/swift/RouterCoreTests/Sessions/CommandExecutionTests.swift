@@ -10,6 +10,7 @@ import Testing
 
     @Test(arguments: ["t", "inline:1"])
     func bothKindsOfHashGiveTheSameReplies(name: String) {
+        let host = TestHost.withInlineHashes()
         let replies = host.exchange(
             host.connect(), "HMSET \(name) a 1", "HSET \(name) a 10 y 2 z 3",
             "HMGET \(name) z x a z", "HSTRLEN \(name) a", "HTTL \(name) FIELDS 2 x z",

@@ -8,7 +8,7 @@ import Testing
 @testable import RouterCore
 
 @Suite struct InfoTests {
-    private let host = TestHost()
+    private var host = TestHost()
 
     private func fields(_ reply: String?) -> [String: String] {
         var fields: [String: String] = [:]
@@ -141,7 +141,8 @@ import Testing
         #expect(calls("put", "get", "hget") == [[1, 0, 0], [0, 0, 0], [1, 0, 0]])
     }
 
-    @Test func aCommandThatRunsAgainCountsOnce() {
+    @Test mutating func aCommandThatRunsAgainCountsOnce() {
+        host = TestHost.withInlineHashes()
         let client = host.connect()
         // The router finds these tables only when a node reports them.
         for name in ["fresh", "newer"] { host.claim(name) }
@@ -163,7 +164,8 @@ import Testing
         fields(host.exchange(host.connect(), "INFO errorstats").last)
     }
 
-    @Test func errorsCountOnceUnderTheirFirstWord() {
+    @Test mutating func errorsCountOnceUnderTheirFirstWord() {
+        host = TestHost.withInlineHashes()
         #expect(errors.isEmpty)
         let user = User(
             name: "app", passwords: [Bytes("one".utf8)], role: nil,

@@ -20,7 +20,7 @@ import Testing
     @Test(arguments: script.indices, [true, false])
     func aConversionInMidPipelineKeepsTheOrder(position: Int, isPublished: Bool) {
         for seed in Self.seeds {
-            let host = TestHost(seed: seed)
+            let host = TestHost.withInlineHashes(seed: seed)
             let client = host.connect()
             var requests = 0
             host.willApply = { [unowned host] operation in
@@ -49,7 +49,7 @@ import Testing
     func aStaleRouterFindsTheSuccessorOfADroppedTable(
         successor: Successor, command: (text: String, ifAbsent: String, ifPresent: String)
     ) throws {
-        let host = TestHost()
+        let host = TestHost.withInlineHashes()
         let client = host.connect()
         #expect(host.exchange(client, "HSET h:1 a new", "HSET t a old") == ["1", "1"])
         let dropped = try #require(host.dropTable("t"))
@@ -65,7 +65,7 @@ import Testing
 
     @Test(arguments: [true, false], seeds)
     func aDeletionSparesTheWriteAfterIt(isPublished: Bool, seed: UInt64) throws {
-        let host = TestHost(seed: seed)
+        let host = TestHost.withInlineHashes(seed: seed)
         let replies = try sendDuringConversion(["DEL h:1", "KV.PUT h:1 b new"], host, isPublished)
         #expect(replies[0] == "1" && replies[1].first != "-")
         #expect(complete("HGETALL h:1", host, host.connect()) == ["[b new]"])
@@ -74,7 +74,8 @@ import Testing
     @Test(arguments: [true, false], seeds)
     func nothingOvertakesADeletion(isPublished: Bool, seed: UInt64) throws {
         let replies = try sendDuringConversion(
-            ["DEL h:1", "EXISTS h:1", "TYPE h:1", "SET h:1 s"], TestHost(seed: seed), isPublished)
+            ["DEL h:1", "EXISTS h:1", "TYPE h:1", "SET h:1 s"],
+            TestHost.withInlineHashes(seed: seed), isPublished)
         for (reply, expected) in zip(replies, ["1", "0", "none", "OK"]) {
             #expect(reply == expected || !isPublished && reply == "-TRYAGAIN", "\(replies)")
         }
@@ -82,7 +83,7 @@ import Testing
 
     @Test(arguments: [true, false], seeds)
     func aTransactionDoesNotDropTheNewTable(isPublished: Bool, seed: UInt64) throws {
-        let host = TestHost(seed: seed)
+        let host = TestHost.withInlineHashes(seed: seed)
         let exec = try sendDuringConversion(
             ["MULTI", "DEL h:1", "SET h:1 s", "EXEC"], host, isPublished)[3]
         #expect(exec.first == "-" || !isPublished && exec.hasPrefix("[-TRYAGAIN"))

@@ -46,7 +46,7 @@ private struct Script {
 
     private mutating func dataCommand(inOneGroup: Bool) -> (command: String, reply: String) {
         let (key, other) = ("\(pick("a", "b"))\(client)", "c\(client)")
-        // A table on two nodes, an inline hash, and a table that its first write creates.
+        // A table on two nodes, and two inline hashes.
         let hash = inOneGroup ? pick("t", "h:\(client)") : pick("t", "h:\(client)", "new\(client)")
         let field = "\(hash) \(inOneGroup ? "a" : pick("a", "z"))\(client)"
         let value = commands.count
@@ -100,7 +100,7 @@ private struct Script {
 @Suite struct RandomSessionTests {
     /// Three clients at a time. Some disconnect in mid-pipeline, and their successors reuse their client numbers.
     private func run(seed: UInt64) -> TestHost {
-        let host = TestHost(seed: seed) { $0.password = Bytes("secret".utf8) }
+        let host = TestHost.withInlineHashes(seed: seed) { $0.password = Bytes("secret".utf8) }
         var scripts = (0..<6).map { Script(client: $0, generator: host.generator.fork()) }
         var running: [(client: TestClient, script: Script)] = []
         repeat {

@@ -46,6 +46,7 @@ import Testing
         "KV.PUT new k v IF ABSENT", "KV.DEL new k IF 0000000000000001-00000000-00000001",
     ])
     func aControllerTimeoutFailsTheWholeTransaction(command: String) {
+        let host = TestHost.withInlineHashes()
         let client = host.connect()
         #expect(host.exchange(client, "SET b old") == ["OK"])
         host.controllersSilentSince = host.now
@@ -59,7 +60,7 @@ import Testing
     }
 
     @Test func clientsShareTheCreationOfADatabase() {
-        let host = TestHost(hasKeys: false)
+        let host = TestHost.withInlineHashes(hasKeys: false)
         host.isHolding = true
         let clients = ["a", "b"].map { key in
             host.connect { $0.send(["HSET new \(key) \(key)", "HGET new \(key)"]) }
@@ -80,6 +81,7 @@ import Testing
 
     @Test(arguments: [false, true], [10, 1_000])
     func aConversionThatLosesRacesIsRetriedUntilTheDeadline(isTransaction: Bool, races: Int) {
+        let host = TestHost.withInlineHashes()
         let write = "KV.PUT h:1 b " + String(repeating: "v", count: Limits.valueBytesMax)
         let commands = isTransaction ? ["MULTI", write, "EXEC"] : [write]
         let client = host.connect()
@@ -121,7 +123,7 @@ import Testing
     }
 
     @Test func execStartsOverAfterCreatingADatabase() {
-        let host = TestHost(hasKeys: false)
+        let host = TestHost.withInlineHashes(hasKeys: false)
         let replies = host.exchange(
             host.connect(), "MULTI", "INCR a", "KV.PUT new k v", "EXEC", "GET a", "HGET new k")
         #expect(replies.dropFirst(4) == ["1", "v"])

@@ -72,6 +72,15 @@ final class TestHost: RouterHost {
         for node in 1...UInt32(2) { router.nodeDidOpen(NodeID(node)) }
     }
 
+    /// A host for commands on hashes that are not tables. `TestStore` can run them only as plain operations, which
+    /// routers send up to format version 6.
+    static func withInlineHashes(
+        seed: UInt64 = 1, hasKeys: Bool = true,
+        _ configure: (inout RouterSettings) -> Void = { _ in }
+    ) -> TestHost {
+        TestHost(seed: seed, hasKeys: hasKeys, formatVersion: .sixth, configure)
+    }
+
     deinit {
         for client in clients { client.session = nil }
         router.clients.removeAll()
