@@ -80,8 +80,11 @@ import Testing
         #expect(worker.replies == "OK [q a]")
     }
 
+    /// From format version 8, such a reader stays blocked.
     @Test func anOrdinaryWriteWakesTheReadersOfAStream() throws {
-        let cluster = try start()
+        var configuration = ClusterConfiguration()
+        configuration.controllerOptions.initialFormat = .seventh
+        let cluster = try start(configuration)
         defer { cluster.shutDown() }
         let reader = try block("XREAD BLOCK 0 STREAMS s $", cluster)
         try write("SET s v", cluster)
