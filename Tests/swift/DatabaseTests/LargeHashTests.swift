@@ -248,7 +248,7 @@ import Testing
                 "\(count + 1) 0 hash \(count + 2) \(count + 2) OK QUEUED [\(count + 3)]", on: client
             )
             count += 3
-        } while !cluster.routers[0].knows(table: "h:1") && count < 3_000
+        } while converted == nil && count < 3_000
         try cluster.wait("the conversion") { converted != nil }
         try cluster.expect("KV.TABLES, HLEN h:1", "[h:1 other] 2")
     }

@@ -89,8 +89,9 @@ import Testing
         try cluster.say("HSET a:1 n 0, HSET z:1 n 0")
         let (client, converter) = (cluster.connect(), cluster.connect(router: 1))
         defer { converter.close() }
+        var converted: [RESPReply]?
         converter.send(["z:1", "a:1"].map { ["KV.PUT", $0, "n", largestValue, "IF", "ABSENT"] }) {
-            _ in
+            converted = $0
         }
         var count = 0
         repeat {
@@ -102,7 +103,8 @@ import Testing
                 """,
                 "\(one) \(one) [n \(one)] \(two) hash 1 \(two) \(two)", on: client)
             count += 2
-        } while !cluster.routers[0].knows(table: "a:1") && count < 3_000
+        } while converted == nil && count < 3_000
+        #expect(converted?.map(\.brief) == ["CONDITION", "CONDITION"])
         try cluster.expect("KV.TABLES", "[a:1 t z:1]")
     }
 
