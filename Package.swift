@@ -131,6 +131,7 @@ package.targets += [
     system("CJansson", pkgConfig: "jansson", apt: "libjansson-dev"),
     system("CYAML", pkgConfig: "yaml-0.1", apt: "libyaml-dev"),
     .systemLibrary(name: "CGlibcExtras", path: "Sources/C/CGlibcExtras"),
+    .systemLibrary(name: "CMalloc", path: "Sources/C/CMalloc"),
 ]
 
 // Source of this repository: one text, which is written into finished programs; the pages of the console; what
@@ -187,7 +188,7 @@ package.targets += [
         [
             "KVBase", "BuildInfo", "Threads", "SecurityCore", "Cryptography", "SecurityFiles",
             "Trust", "Compression", "TelemetryCore", "RPC", "WireProtocol", "EventLoop", "Metrics",
-            "AdminHTTP", "SystemdSupport", "Configuration", "CGlibcExtras",
+            "AdminHTTP", "SystemdSupport", "Configuration", "CMalloc",
         ]),
 ]
 

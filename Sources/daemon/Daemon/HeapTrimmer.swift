@@ -1,4 +1,4 @@
-import CGlibcExtras
+import CMalloc
 import Glibc
 
 /// Returns the allocator's free memory to the system.

@@ -66,7 +66,7 @@ enum Rules {
         "CRevision": "BuildInfo", "CConsole": "ControllerRuntime", "CZstd": "Compression",
         "CCurl": "HTTPClient", "CPrefetch": "StorageOverlay",
         "CExpat": "ObjectStore", "CYAML": "TopologyFile", "CJansson": "ObjectStore",
-        "CGlibcExtras": "ChildProcess", "CLua": "LuaScripts",
+        "CGlibcExtras": "ChildProcess", "CLua": "LuaScripts", "CMalloc": "Daemon",
     ]
 
     /// Modules of the toolchain that programs above the cores may use.

@@ -226,7 +226,8 @@ import Testing
         pass(.seconds(6), in: bench, leads: false)
         bench.step(.operationRequest(RequestID(1), .revive(GroupID(1), from: nil)))
         pass(.seconds(1), in: bench, leads: true)
-        #expect(bench.store.durable.operations.map(\.step) == [.done])
+        // The second operation reconciles the group's shards with the map.
+        #expect(bench.store.durable.operations.map(\.step) == [.done, .moving])
         #expect(bench.store.durable.retired.map(\.replica) == [ReplicaID(2), ReplicaID(3)])
         return bench
     }
