@@ -67,6 +67,10 @@ def test_exit_codes(released, words):
     assert today.returncode == before.returncode, before.stderr + today.stderr
 
 
+#: The changelog has an upgrade step for each of these settings.
+REMOVED = {"tables.implicit"}
+
+
 def marks(program, binaries):
     """(setting, mark) of each setting of a daemon; the mark "" is that of all."""
     text = run(program, "--help", binaries=binaries).stdout.partition("Settings:\n")[2]
@@ -87,9 +91,10 @@ def test_settings(released, program):
     """In the file that came with the package, on the command line, and in the environment."""
     before = marks(program, released / "programs")
     assert len(before) > 10
-    assert before <= marks(program, BINARIES)
+    assert {flag for flag, _ in before - marks(program, BINARIES)} <= {name.replace(".", "-") for name in REMOVED}
     file = released / f"etc/rangekeeper/{DAEMONS[program]}.ini"
     values = checked(program, "--config", file, binaries=released / "programs")
+    values = {name: value for name, value in values.items() if name not in REMOVED}
     written = {name for name in values if f"{name.rpartition('.')[2]} = {values[name]}" in file.read_text()}
     assert len(written) > 3
     now = checked(program, "--config", file)

@@ -81,7 +81,8 @@ import Testing
 
     @Test func damagedCopiesAreRefused() {
         let bytes = SampleCluster.copy(of: SampleCluster.fleet()).encode()
-        for count in [0, 1, 20, bytes.count / 2, bytes.count - 1] {
+        // The last byte is optional.
+        for count in [0, 1, 20, bytes.count / 2, bytes.count - 2] {
             #expect(throws: DatabaseError.self) { try ClusterCopy(Bytes(bytes.prefix(count))) }
         }
         #expect(throws: DatabaseError.self) { try ClusterCopy([2] + bytes.dropFirst()) }

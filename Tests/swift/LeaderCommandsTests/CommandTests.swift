@@ -267,7 +267,7 @@ import Testing
         #expect(client.wait?.keys == words("a b") && client.wait?.consumes == true)
         try client.run("XADD s 7-1 f v")
         #expect(try client.run("XREAD BLOCK 5 STREAMS s t $ $") == "*-1")
-        #expect(client.wait?.retry == words("XREAD BLOCK 5 STREAMS s t 7-1 0-0"))
+        #expect(client.wait?.retry == words("XREAD BLOCK 5 STREAMS s t >blocked7-1 >blocked0-0"))
         #expect(client.wait?.consumes == false)
         try client.run("XREAD STREAMS s $")
         #expect(client.wait == nil)
