@@ -7,7 +7,7 @@ import Testing
 @testable import RouterCore
 
 @Suite struct HubLinkTests {
-    private let host = TestHost()
+    private let host = TestHost(formatVersion: .sixth)
     private var deadline: Nanoseconds { host.router.settings.tuning.requestDeadline }
 
     private func subscriber() -> TestClient {
@@ -17,7 +17,7 @@ import Testing
     }
 
     @Test func theFirstRequestCreatesTheTable() {
-        let host = TestHost(hasKeys: false)
+        let host = TestHost(hasKeys: false, formatVersion: .sixth)
         #expect(host.exchange(host.connect(), "SUBSCRIBE a") == ["[subscribe a 1]"])
         #expect(host.tableRequests.count == 1)
     }

@@ -12,8 +12,8 @@ import Testing
     private let second: TestHost
 
     init() {
-        first = TestHost()
-        second = TestHost(seed: 2, hubs: first.hubs)
+        first = TestHost(formatVersion: .sixth)
+        second = TestHost(seed: 2, hubs: first.hubs, formatVersion: .sixth)
     }
 
     @Test func messagesReachSubscribersAtEveryRouter() {
