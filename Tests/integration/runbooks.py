@@ -171,7 +171,8 @@ def check_existence(text):
     for count in range(len(verb), -1, -1):
         help_text = help_of(program, *verb[:count])
         if help_text.returncode == 0 and (count or program != "kvctl"):
-            missing = [flag for flag in flags if flag not in help_text.stdout]
+            aliases = {"--" + alias.replace(".", "-") for alias in re.findall(r"\[alias: (.*?)\]", help_text.stdout)}
+            missing = [flag for flag in flags if flag not in help_text.stdout and flag not in aliases]
             assert not missing, f"{text}: no {missing}"
             return
     raise AssertionError(f"no such command: {text}")

@@ -124,9 +124,11 @@ def test_a_router(reloadable):
     cluster.read_again("kvrouter", "[auth]\npassword = second\n")
     wait_for(lambda: is_refused(password="first"), what="a refusal of the old one")
     assert cluster.redis(password="second").hget("t", "k") and known.hget("t", "k")
-    # The first release took a remark for one: it does not become an empty one.
-    cluster.read_again("kvrouter", "[auth]\npassword = # third\n")
-    wait_for(lambda: cluster.redis(password="# third").hget("t", "k"), what="a read with the third")
+    # A remark is not a password, and an empty one is refused.
+    cluster.files["kvrouter"].write_text("[auth]\npassword = # third\n")
+    os.kill(cluster.pid("router-1"), signal.SIGHUP)
+    wait_for(lambda: '"settings_rejected"' in (cluster.directory / "logs/router-1.log").read_text(), what="the refusal")
+    assert cluster.redis(password="second").hget("t", "k")
     with pytest.raises(redis.AuthenticationError):
         cluster.redis().execute_command("AUTH", "")
     # Without any, a connection that was refused is served.

@@ -63,7 +63,9 @@ final class ClientConnection: ClientTransport, TCPConnectionDelegate {
     var lacksHandshake: Bool { tcp.lacksHandshake }
     var isProxy: Bool { host.isProxy(tcp) }
     var isLocal: Bool {
-        [tcp.remoteAddress, address].allSatisfy { $0.isOnThisHost(connectedTo: localAddress) }
+        guard proxied?.isOnThisHost(connectedTo: localAddress) != false else { return false }
+        return tcp.remoteAddress.isOnThisHost(connectedTo: localAddress)
+            || descriptor.map(InheritedSocket.isUnix) == true
     }
     var certificate: (any ClientCertificate)? { tcp.peerCertificate.map(PeerCertificate.init) }
     var pendingWriteBytes: Int { tcp.pendingWriteBytes }

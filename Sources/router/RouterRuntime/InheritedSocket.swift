@@ -1,6 +1,7 @@
 // The client sockets that systemd passes to a router.
 
 import EventLoop
+import Glibc
 import KVBase
 import SystemdSupport
 
@@ -18,5 +19,15 @@ struct InheritedSocket {
         return sockets.filter { $0.address?.isLoopback == false }
             + sockets.filter { $0.address?.isLoopback == true }
             + sockets.filter { $0.address == nil }
+    }
+}
+
+extension InheritedSocket {
+    /// Whether `descriptor` is a Unix socket, whose peer has no address and is always on this host.
+    static func isUnix(_ descriptor: Int32) -> Bool {
+        var domain: Int32 = 0
+        var length = socklen_t(MemoryLayout<Int32>.size)
+        return getsockopt(descriptor, SOL_SOCKET, SO_DOMAIN, &domain, &length) == 0
+            && domain == AF_UNIX
     }
 }
