@@ -34,9 +34,9 @@ def split_the_database(cluster):
     assert {one["group"] for one in shards(cluster, table)} == {1, 2}
 
 
-def start_move(cluster, table):
+def start_move(cluster, table, *flags):
     [shard] = shards(cluster, table)
-    return cluster.json("move", shard["id"], "--to", 3 - shard["group"], "--no-wait")["id"]
+    return cluster.json("move", shard["id"], "--to", 3 - shard["group"], "--no-wait", *flags)["id"]
 
 
 @pytest.mark.parametrize("order, stops", [
@@ -61,7 +61,7 @@ def test_split_and_replace_during_a_rolling_upgrade(mixed, order, stops):  # noq
         cluster.check_logs()
 
         # A move that began at the old format version ends at the new one.
-        move = start_move(cluster, "_db1")
+        move = start_move(cluster, "_db1", "--copy")
         do(cluster, "ops", "pause", move)
         do(cluster, "upgrade", "finish", "--yes")
         assert cluster.json("upgrade", "status")["level"] == HIGHEST_FORMAT
