@@ -39,10 +39,6 @@ public final class SimulatedRouter {
         daemon.metric(name, labels)
     }
 
-    public func knows(table name: String) -> Bool {
-        server?.router.core.map.tables.elements.contains { $0.name == name } ?? false
-    }
-
     public func start() {
         daemon.start { environment in
             let status = RouterStatus()

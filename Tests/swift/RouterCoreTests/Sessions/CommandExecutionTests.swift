@@ -19,6 +19,8 @@ import Testing
     }
 
     @Test func pipelinedRepliesKeepTheirOwnArguments() {
+        // From format version 7, MEMORY USAGE is a program, which `TestStore` cannot evaluate.
+        let host = TestHost(formatVersion: .sixth)
         let replies = host.exchange(
             host.connect(), "SET a hello", "GETRANGE a 0 1", "GETRANGE a -2 -1", "MEMORY USAGE a",
             "SET a x GET", "SET a y")

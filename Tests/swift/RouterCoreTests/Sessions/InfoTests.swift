@@ -124,7 +124,9 @@ import Testing
 
     // MARK: Commands
 
-    @Test func eachCommandHasItsOwnLine() {
+    @Test mutating func eachCommandHasItsOwnLine() {
+        // From format version 7, MEMORY USAGE is a program, which `TestStore` cannot evaluate.
+        host = TestHost(formatVersion: .sixth)
         _ = host.exchange(
             host.connect(), "PING", "SET a x", "PING", "GET a", "GET", "INCR a", "GETEX a",
             "NONSENSE",
