@@ -198,7 +198,7 @@ def test_a_certificate_expires_in_the_middle_of_a_pipeline(authority, start, tmp
     (tmp_path / "index").touch()
     (tmp_path / "ca.conf").write_text(
         f"[ca]\ndefault_ca=own\n[own]\ndatabase={tmp_path}/index\nserial={tmp_path}/serial\ndefault_md=sha256\npolicy=any\n"
-        "[any]\norganizationName=optional\n")
+        "[any]\norganizationName=optional\norganizationalUnitName=optional\n")
     end = int(time.time()) + 4
     openssl("ca", "-batch", "-notext", "-config", tmp_path / "ca.conf", "-rand_serial", "-outdir", tmp_path,
             "-cert", authority.certificate, "-keyfile", authority.directory / "ca.key", "-in", key.with_suffix(".csr"),
