@@ -87,7 +87,7 @@ def extend_unit(root, unit, settings):
         file.write(f"[Service]\n{settings}\n")
 
 
-@pytest.mark.parametrize("release", ["0.3", pytest.param("0.4", marks=pytest.mark.extended)])
+@pytest.mark.parametrize("release", ["0.3", *(pytest.param(one, marks=pytest.mark.extended) for one in ("0.4", "0.5"))])
 def test_upgrade_under_load(lab, release):
     lab.apply()
     with Load(lab) as load:
@@ -103,6 +103,27 @@ def test_upgrade_under_load(lab, release):
     before = processes(lab)
     lab.kvctl("cluster", "rollback", "--yes", code=7)
     assert processes(lab) == before
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("release", ["0.5"])
+def test_an_open_cluster_is_upgraded_only_once_it_is_declared_open(lab, release):
+    lab.write_topology(extra="settings:\n  controller:\n    security.mode: open\n")
+    lab.kvctl("cluster", "apply", "--yes")
+    # As the kvctl of that release leaves the hosts.
+    drop_ins = [file for host in lab.hosts.values() for file in host.path("/etc/systemd/system").glob("*.d/open.conf")]
+    assert len(drop_ins) == 6
+    for file in drop_ins:
+        file.unlink()
+    before = processes(lab)
+    refused = lab.kvctl("cluster", "upgrade", "--yes", "--packages", "new", code=7)
+    assert "security.mode: open" in refused.stderr and processes(lab) == before
+
+    lab.kvctl("cluster", "apply", "--yes")
+    assert cluster(lab, "upgrade", "--packages", "new", *WATCH)["outcome"] == "completed"
+    assert_runs(lab, VERSION)
+    assert cluster(lab, "rollback")["outcome"] == "completed"
+    assert_runs(lab, f"{release}.0")
 
 
 @pytest.mark.extended
