@@ -103,7 +103,7 @@ final class HubLink {
         queue.appendBeyondLimit(call)
     }
 
-    /// Returns `calls`, which have left the queue, so that a later loss on the same channel is reported anew.
+    /// Returns `calls`, which have left the queue, so that a later loss on the same channel is reported again.
     private func dequeued(_ calls: [HubCall]) -> [HubCall] {
         for call in calls {
             if case .reportLoss(let channel) = call.request { queuedLosses.remove(channel) }
