@@ -156,4 +156,12 @@ extension FormatVersion {
     @inlinable public static var markedReads: Self { .eighth }
     /// The first format version in which routers report lost messages of committed writes to the pub/sub hub.
     @inlinable public static var lossReports: Self { .eighth }
+    /// The first format version in which each log entry carries the time against which it checks expiry.
+    @inlinable public static var loggedTime: Self { .eighth }
+    /// The first format version in which daemons witness how far each other's disks and the metadata have come.
+    @inlinable public static var witnesses: Self { .eighth }
+    /// The first format version in which the controller compares replicas by itself, and replaces those that differ.
+    @inlinable public static var replicaComparisons: Self { .eighth }
+    /// The first format version in which nodes keep copies of the metadata.
+    @inlinable public static var metadataCopies: Self { .eighth }
 }

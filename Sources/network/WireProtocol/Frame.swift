@@ -137,6 +137,9 @@ public enum FrameKind: UInt8, Sendable {
     /// Router to the pub/sub hub (`HubInput`), and back (`HubEvent`).
     case hubInput = 70
     case hubEvent = 71
+    /// Between nodes and controllers that support format version 8: how far the disks of both sides have come
+    /// (`WitnessStatement`).
+    case witness = 94
 }
 
 /// A frame is a header of 12 bytes (body length 4, CRC32C of the rest of header and body 4, kind 1,

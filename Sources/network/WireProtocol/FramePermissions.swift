@@ -36,6 +36,9 @@ public enum FramePermissions {
             direction == (.router, .controller)
         case .tableResponse, .quotaShares: direction == (.controller, .router)
         case .controllerRole, .security: sender == .controller && receiver.isDaemon
+        case .witness:
+            (sender == .node || sender == .controller)
+                && (receiver == .node || receiver == .controller)
         case .introduction, .introduced: direction == (.controller, .controller)
         case .adminRequest: direction == (.operatorTool, .controller)
         case .adminPiece, .adminResponse: direction == (.controller, .operatorTool)
