@@ -114,7 +114,7 @@ public struct MetadataReplica: Sendable {
 
     /// Returns whether this replica is a serving leader and holds its lease at `now`. No other leader can exist then,
     /// so its state is authoritative.
-    public func isAlone(at now: Instant) -> Bool { isServing && core.canServeReads(at: now) }
+    public func isAlone(at now: Instant) -> Bool { isServing && core.holdsLease(at: now) }
 
     /// Whether applying has stalled, because entries are not durable here or on a majority.
     public func isStalled(at now: Instant) -> Bool { now - newest.at > Self.standstillMax }
@@ -337,7 +337,7 @@ public struct MetadataReplica: Sendable {
         for index in pending.indices {
             guard case .unasked = pending[index].wait else { continue }
             pending[index].wait = .asked(core.lastPosition.index)
-            run(.read(token: pending[index].token, .quorum), now: now, into: &effects)
+            run(.read(token: pending[index].token), now: now, into: &effects)
             guard isLeader else { return }
         }
     }

@@ -77,7 +77,7 @@ public struct OperationFlags: OptionSet, Hashable, Sendable {
     public static let conditional = OperationFlags(rawValue: 1)
     /// The response to a put or delete says whether a record existed before.
     public static let wantsPrevious = OperationFlags(rawValue: 2)
-    /// The leader confirms the read with a quorum instead of relying on its lease.
+    /// Makes a leader of release 0.5 confirm the read with a majority, as later ones always do.
     public static let quorumRead = OperationFlags(rawValue: 4)
     /// The response omits the record's content. Responses that have a record's kind and expiry time, as for
     /// `readRecord` and lists, still have both, and a key that names a table still has its table ID.

@@ -27,7 +27,7 @@ public struct Persist: Sendable {
 
 public enum ReadRefusal: Hashable, Sendable {
     case notLeader
-    /// The leader has no lease, or has not applied its term's first entry. The read may be retried.
+    /// The leader has not applied its term's first entry, or has too many reads. The read may be retried.
     case notReady
 }
 
@@ -54,7 +54,7 @@ public struct Effects: Sendable {
     /// Newly committed entries, in order and without a gap. The runtime applies them and sends
     /// `Event.applied`.
     public var committed: [LogEntry] = []
-    /// Reads that may be served once the state machine has applied `index`, or at once if it is 0.
+    /// Reads that may be served once the state machine has applied `index`.
     public var readsReady: [(token: UInt64, index: LogIndex)] = []
     public var readsRefused: [(token: UInt64, ReadRefusal)] = []
     /// The term and the contiguous indexes that the payloads of an accepted `propose` were given.

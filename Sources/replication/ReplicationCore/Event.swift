@@ -2,14 +2,6 @@
 
 import KVBase
 
-/// How a leader makes sure that a read is linearizable.
-public enum ReadMode: UInt8, Hashable, Sendable {
-    /// Uses the leader's lease. It needs no message, but assumes bounded monotonic clock drift.
-    case lease = 0
-    /// Confirms leadership with a majority after the request arrived. It assumes nothing of clocks.
-    case quorum = 1
-}
-
 public enum Event: Sendable {
     case message(from: ReplicaID, Message)
     /// Time has passed. The runtime sends this at `Replica.deadline`, or up to about
@@ -38,7 +30,9 @@ public enum Event: Sendable {
     /// The runtime finds this replica unfit to lead, as when its disk hangs. A leader steps down at
     /// once, without a successor; other roles ignore the event.
     case stepDown
-    case read(token: UInt64, ReadMode)
+    /// Asks a majority to confirm that this replica still leads. The token returns in `Effects.readsReady` or
+    /// `Effects.readsRefused`.
+    case read(token: UInt64)
     /// The state machine has applied all entries up to this index.
     case applied(LogIndex)
     /// Entries up to this index are durable in the engine and need not be kept. The replica keeps

@@ -74,7 +74,7 @@ extension Replica {
 
     /// Whether this replica is the leader with a valid lease at `now`, so that no other leader can exist, and has
     /// applied all writes that earlier terms committed.
-    func holdsLease(at now: Instant) -> Bool {
+    func isLeased(at now: Instant) -> Bool {
         guard isSettled, let lease = leadership?.lease, !lease.isForfeited, let basis = lease.basis
         else { return false }
         return now < min(basis, now) + lease.length(tuning)

@@ -19,7 +19,7 @@ public enum Message: Hashable, Sendable {
     /// next: the follower's last position with a term not above the leader's.
     case appendResponse(term: Term, accepted: Bool, match: LogIndex, hint: LogPosition)
     /// Renews the leader's lease. `sentAt` is the leader's clock, and `round` numbers quorum reads; the response echoes
-    /// both. `heard` echoes the `stamp` of the follower's latest response, if the leader may serve reads, so that the
+    /// both. `heard` echoes the `stamp` of the follower's latest response, if the leader holds its lease, so that the
     /// follower can bound its staleness (`StateAge`). `isBrief` asks for a shorter promise not to vote (`Lease`).
     case heartbeat(
         term: Term, commit: LogIndex, sentAt: Instant, round: UInt64, heard: UInt64? = nil,

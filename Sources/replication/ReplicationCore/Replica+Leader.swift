@@ -74,11 +74,11 @@ extension Replica {
     /// The commit index that is sent to followers, capped at the index that is durable on this leader. If this leader
     /// fails before it can acknowledge a write, its successor then applies that write as leader, and can report the
     /// outcome.
-    private var answerable: LogIndex { min(commit, durability.index) }
+    var answerable: LogIndex { min(commit, durability.index) }
 
     mutating func sendHeartbeats(now: Instant, into effects: inout Effects) {
         let commit = answerable
-        let holdsLease = holdsLease(at: now)
+        let holdsLease = isLeased(at: now)
         // This leader has applied every write that it may have acknowledged so far.
         if holdsLease { stateAge.learn(now, upTo: applied, applied: applied) }
         leadership?.sendHeartbeats(

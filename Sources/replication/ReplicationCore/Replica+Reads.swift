@@ -1,11 +1,11 @@
-// Reads: by lease, or by a heartbeat round to a majority (Ongaro 2014, section 6.4).
+// Reads, which a round of heartbeats to a majority confirms (Ongaro 2014, section 6.4). They depend on no clock.
 
 import KVBase
 
 /// Reads that wait for a majority to confirm the leadership by answering a round of heartbeats. One round is in flight
 /// at a time; reads that arrive meanwhile share the next one.
 ///
-/// Invariants: a quorum read's round is sent after the read arrived. A read is released as soon as an entry appended
+/// Invariants: a read's round is sent after the read arrived. A read is released as soon as an entry appended
 /// after it commits, because that write must not be acknowledged before the read, which would see the write if it had
 /// to be repeated.
 struct QuorumReads: Sendable {
@@ -19,19 +19,14 @@ struct QuorumReads: Sendable {
     private(set) var confirmed: UInt64 = 0
 
     var count: Int { pending.count }
+    /// The end of the log when the oldest waiting read arrived.
+    var oldestLogEnd: LogIndex? { pending.first?.last }
     /// Whether a heartbeat round should start now: reads are waiting for a round that has not been sent, and no round
     /// is in flight.
     var needsRound: Bool { confirmed >= sent && (pending.last?.round ?? 0) > sent }
 
     mutating func add(token: UInt64, index: LogIndex, last: LogIndex) {
         pending.append((token, sent + 1, index, last))
-    }
-
-    /// Queues a lease read behind the waiting reads, although it needs no heartbeat round itself. If none is waiting,
-    /// the read is ready at once.
-    mutating func follow(token: UInt64, into effects: inout Effects) {
-        guard let before = pending.last else { return effects.readsReady.append((token, .none)) }
-        pending.append((token, before.round, .none, before.last))
     }
 
     /// Returns the round number for the heartbeats that are sent now. It starts a new round only if reads are waiting
@@ -68,6 +63,20 @@ struct QuorumReads: Sendable {
 }
 
 extension Leadership {
+    /// Sends the voters an additional heartbeat, which starts the next round. It leaves the schedule of the regular
+    /// heartbeats alone, since periodic work depends on it.
+    mutating func sendReadRound(
+        commit: LogIndex, to membership: Membership, tuning: Tuning, now: Instant,
+        into effects: inout Effects
+    ) {
+        let heartbeat = Message.heartbeat(
+            term: term, commit: commit, sentAt: now, round: reads.startRound(),
+            isBrief: lease.ask(at: now, tuning))
+        for follower in followers where membership.isVoter(follower.member.replica) {
+            effects.messages.append((follower.member.replica, heartbeat))
+        }
+    }
+
     /// Serves the reads whose round a majority has answered.
     mutating func finishReads(_ membership: Membership, into effects: inout Effects) {
         guard reads.count > 0 else { return }
@@ -79,25 +88,21 @@ extension Leadership {
 extension Replica {
     public var canQueueRead: Bool { (leadership?.reads.count ?? 0) < tuning.quorumReadsMax }
 
-    mutating func read(
-        token: UInt64, mode: ReadMode, now: Instant, into effects: inout Effects
-    ) {
-        guard role == .leader else {
-            effects.readsRefused.append((token, .notLeader))
-            return
+    /// The last entry that precedes all waiting reads, or nil if none waits. Later writes must not be acknowledged
+    /// before they are committed, because a read that has to be repeated could see them.
+    public var lastEntryBeforeReads: LogIndex? { leadership?.reads.oldestLogEnd }
+
+    /// A leader that has told its successor to campaign would only make reads wait for its own end.
+    var acceptsReads: Bool { isSettled && leadership?.lease.isForfeited == false }
+
+    mutating func read(token: UInt64, now: Instant, into effects: inout Effects) {
+        guard role == .leader else { return effects.readsRefused.append((token, .notLeader)) }
+        guard isSettled, canQueueRead else {
+            return effects.readsRefused.append((token, .notReady))
         }
-        guard mode == .lease ? canServeReads(at: now) : isSettled,
-            canQueueRead
-        else {
-            effects.readsRefused.append((token, .notReady))
-            return
-        }
-        switch mode {
-        case .lease: leadership?.reads.follow(token: token, into: &effects)
-        case .quorum:
-            leadership?.reads.add(token: token, index: commit, last: log.lastIndex)
-            startReadRound(now: now, into: &effects)
-        }
+        let (index, last) = (commit, log.lastIndex)
+        leadership?.reads.add(token: token, index: index, last: last)
+        startReadRound(now: now, into: &effects)
     }
 
     /// Serves the reads whose round a majority has answered, then sends the next round.
@@ -107,6 +112,10 @@ extension Replica {
     }
 
     private mutating func startReadRound(now: Instant, into effects: inout Effects) {
-        if leadership?.reads.needsRound ?? false { sendHeartbeats(now: now, into: &effects) }
+        guard leadership?.reads.needsRound ?? false else { return }
+        let (commit, membership) = (answerable, memberships.current)
+        leadership?.sendReadRound(
+            commit: commit, to: membership, tuning: tuning, now: now, into: &effects)
+        leadership?.finishReads(membership, into: &effects)
     }
 }

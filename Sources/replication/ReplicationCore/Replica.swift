@@ -120,8 +120,9 @@ public struct Replica: Sendable {
 
     @inlinable public var term: Term { hardState.term }
     @inlinable public var canPropose: Bool { leaseState.canPropose }
-    @inlinable public func canServeReads(at now: Instant) -> Bool {
-        leaseState.canServeReads(at: now)
+    @inlinable public var canRead: Bool { leaseState.canRead }
+    @inlinable public func holdsLease(at now: Instant) -> Bool {
+        leaseState.holdsLease(at: now)
     }
     @inlinable public var lastPosition: LogPosition { log.last }
     /// The position of the last entry that was compacted out of memory.
@@ -171,8 +172,8 @@ public struct Replica: Sendable {
             guard role == .leader else { break }
             becomeFollower(
                 term: term, leader: .none, because: .unfit, now: now, into: &effects)
-        case .read(let token, let mode):
-            read(token: token, mode: mode, now: now, into: &effects)
+        case .read(let token):
+            read(token: token, now: now, into: &effects)
         case .applied(let index):
             applied = max(applied, min(index, delivered))
             stateAge.didApply(applied)
@@ -203,7 +204,7 @@ public struct Replica: Sendable {
         flush(into: &effects)
         deadline = nextDeadline
         leaseState = LeaderLeaseState(
-            canPropose: isSettled && acceptsProposals,
+            canPropose: isSettled && acceptsProposals, canRead: acceptsReads,
             lease: isSettled ? leadership?.lease : nil, tuning: tuning,
             provenAt: stateAge.provenAt)
     }

@@ -1,6 +1,6 @@
 // How old the state of a replica may be, by its own clock alone.
 //
-// A follower puts its clock on each answer to a heartbeat. A leader that may serve reads returns the newest one with its
+// A follower puts its clock on each answer to a heartbeat. A leader that holds its lease returns the newest one with its
 // next heartbeat, beside the commit index: whatever any leader had acknowledged at that moment lies at or below it. Once
 // the follower has applied that, it has everything from before the moment. When a heartbeat arrives proves nothing, for
 // it may have waited in a buffer.

@@ -1,6 +1,6 @@
 import KVBase
 
-/// Raft timeouts and limits, which all replicas of a cluster must share. Lease reads are safe only
+/// Raft timeouts and limits, which all replicas of a cluster must share. A lease is exclusive only
 /// if the leader's lease (`leaseDuration` or `briefLeaseDuration`), shortened by
 /// `clockDriftPermille`, ends before any follower's promise does.
 public struct Tuning: Hashable, Sendable {
@@ -55,7 +55,7 @@ public struct Tuning: Hashable, Sendable {
     public var uncommittedBytesMax = 64 << 20
     /// A learner may become a voter when it is at most this many entries behind.
     public var caughtUpEntriesMax: UInt64 = 1_024
-    /// The most quorum reads that may wait for a majority at a time.
+    /// The most `Event.read`s that may wait for a majority at a time.
     public var quorumReadsMax = 4_096
 
     public init() {}

@@ -182,9 +182,9 @@ struct Checkers {
     }
 
     mutating func read(
-        key: Int, version: UInt64, floor: UInt64, by replica: ReplicaID, mode: ReadMode
+        key: Int, version: UInt64, floor: UInt64, by replica: ReplicaID
     ) throws(Violation) {
         try registers.read(
-            key: key, version: version, floor: floor, "\(mode) read at replica \(replica)")
+            key: key, version: version, floor: floor, "read at replica \(replica)")
     }
 }

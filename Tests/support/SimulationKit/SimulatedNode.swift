@@ -14,7 +14,6 @@ struct RegisterAccess {
 struct WaitingRead {
     var token: UInt64
     var operation: RegisterAccess
-    var mode: ReadMode
     /// True time.
     var came: UInt64
     /// The end of the log then.
@@ -24,7 +23,7 @@ struct WaitingRead {
 enum NodeInput {
     case event(Event)
     case writes([RegisterAccess])
-    case read(RegisterAccess, ReadMode)
+    case read(RegisterAccess)
     case change(MembershipChange)
 }
 

@@ -16,10 +16,8 @@ extension Simulation {
         guard !leaders.isEmpty else { return }
         let node = nodes[leaders[Int(clientRandom.below(UInt64(leaders.count)))]]
         switch clientRandom.below(4) {
-        case 0:
-            try step(node, .read(newOperation(), .lease))
-        case 1:
-            try step(node, .read(newOperation(), .quorum))
+        case 0, 1:
+            try step(node, .read(newOperation()))
         default:
             let count = clientRandom.chance(1, in: 4) ? 1 + clientRandom.below(6) : 1
             try step(node, .writes((0..<count).map { _ in newOperation() }))
@@ -64,13 +62,11 @@ extension Simulation {
         }
     }
 
-    func serve(
-        _ operation: RegisterAccess, mode: ReadMode, _ node: SimulatedNode
-    ) throws(Violation) {
+    func serve(_ operation: RegisterAccess, _ node: SimulatedNode) throws(Violation) {
         let version = node.machine.versions[operation.key]
         try checkers.read(
-            key: operation.key, version: version, floor: operation.floor, by: node.id, mode: mode)
-        if mode == .lease { report.leaseReads += 1 } else { report.quorumReads += 1 }
+            key: operation.key, version: version, floor: operation.floor, by: node.id)
+        report.reads += 1
         if isHealing { settledReads += 1 }
     }
 
@@ -78,7 +74,7 @@ extension Simulation {
         let position = node.machine.position.index
         while let index = node.readyReads.firstIndex(where: { $0.index <= position }) {
             let read = node.readyReads.remove(at: index)
-            try serve(read.operation, mode: .quorum, node)
+            try serve(read.operation, node)
         }
     }
 
@@ -157,13 +153,12 @@ extension Simulation {
     func checkProgress() throws(Violation) {
         heap.push(.progressCheck, at: time + 50_000_000)
         let leaders = nodes.filter {
-            $0.isRunning && $0.replica?.canServeReads(at: $0.localTime(time)) == true
+            $0.isRunning && $0.replica?.holdsLease(at: $0.localTime(time)) == true
         }
         guard let leader = leaders.first else { return }
         if writesLeft > 0 || settledReads < Self.settleReadsMin {
             if writesLeft > 0 { try step(leader, .writes([newOperation()])) }
-            try step(leader, .read(newOperation(), .lease))
-            try step(leader, .read(newOperation(), .quorum))
+            for _ in 0..<2 { try step(leader, .read(newOperation())) }
             return
         }
         guard let replica = leader.replica, !replica.membership.isJoint, leader.changes.isEmpty,

@@ -56,7 +56,7 @@ extension Simulation {
             }
         }
         guard replica.role == .leader else { return }
-        if node.conduct.handedOver == replica.term, replica.canServeReads(at: now) {
+        if node.conduct.handedOver == replica.term, replica.holdsLease(at: now) {
             throw Violation(description: "\(node.id) has handed over, and serves reads")
         }
         // A late snapshot is of what others have committed.

@@ -253,7 +253,7 @@ extension Simulation {
     /// As many voters as the group can spare die or freeze for good, the leader perhaps among them.
     func loseMinority() {
         let leader = nodes.first {
-            $0.replica?.canServeReads(at: $0.localTime(time)) == true
+            $0.replica?.holdsLease(at: $0.localTime(time)) == true
         }
         guard var voters = leader?.replica?.membership.voters else { return }
         for _ in 0..<(voters.count - 1) / 2 {

@@ -39,14 +39,14 @@ extension Simulation {
                     node.proposals.append((proposed.term, index, operation))
                 }
             }
-        case .read(let operation, let mode):
+        case .read(let operation):
             let token = nextToken
             nextToken += 1
             node.reads.append(
                 WaitingRead(
-                    token: token, operation: operation, mode: mode, came: time,
+                    token: token, operation: operation, came: time,
                     last: node.log.last.index))
-            node.replica!.step(.read(token: token, mode), now: now, into: &effects)
+            node.replica!.step(.read(token: token), now: now, into: &effects)
         case .change(let change):
             let token = nextToken
             nextToken += 1
@@ -73,9 +73,9 @@ extension Simulation {
                 throw Violation(description: "a read was answered twice at \(node.id)")
             }
             let read = node.reads.remove(at: index)
-            if read.mode == .quorum { try checkConfirmation(of: read, at: node) }
+            try checkConfirmation(of: read, at: node)
             if ready.index <= node.machine.position.index {
-                try serve(read.operation, mode: read.mode, node)
+                try serve(read.operation, node)
             } else {
                 node.readyReads.append((ready.index, read.operation))
             }
@@ -154,9 +154,9 @@ extension Simulation {
                 description:
                     "\(node.id) counts on \(other.id) for \(everywhere), which ends at \(end)")
         }
-        guard replica.canServeReads(at: now) else { return }
+        guard replica.holdsLease(at: now) else { return }
         for other in nodes where other !== node {
-            if let rival = other.replica, rival.canServeReads(at: other.localTime(time)) {
+            if let rival = other.replica, rival.holdsLease(at: other.localTime(time)) {
                 throw Violation(
                     description: "two leases: \(node.id) in term \(replica.term),"
                         + " \(other.id) in term \(rival.term)")

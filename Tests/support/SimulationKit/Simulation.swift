@@ -19,8 +19,7 @@ public struct SimulationReport: Sendable {
     public var events: UInt64 = 0
     public var committed = 0
     public var acknowledgedWrites = 0
-    public var leaseReads = 0
-    public var quorumReads = 0
+    public var reads = 0
     /// By replicas that do not lead, of a state that is less than half a second old.
     public var followerReads = 0
     public var leaderships = 0

@@ -155,8 +155,8 @@ func cpuSeconds() -> Double {
 func describe(_ report: SimulationReport) -> String {
     "\(report.failure ?? "ok"), digest \(String(report.digest, radix: 16)),"
         + " \(report.events) events, \(report.committed) committed,"
-        + " \(report.acknowledgedWrites) acknowledged, \(report.leaseReads) lease reads,"
-        + " \(report.quorumReads) quorum reads, \(report.leaderships) leaderships,"
+        + " \(report.acknowledgedWrites) acknowledged, \(report.reads) reads,"
+        + " \(report.leaderships) leaderships,"
         + " \(report.crashes) crashes, \(report.snapshots) snapshots,"
         + " \(report.membershipChanges) membership changes, \(report.transfers) transfers"
 }

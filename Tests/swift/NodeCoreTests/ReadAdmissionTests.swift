@@ -4,13 +4,13 @@ import ShardCore
 import Testing
 
 @Suite struct ReadAdmissionTests {
-    private enum Path { case now, ordered, majority, stale, notLeader }
+    private enum Path { case now, ordered, stale, notLeader }
 
     /// For the key "m". A nil `phase`: the shard is not here.
     private func path(
-        _ role: ReadAdmission.Role = .leaseholder(canPropose: true), code: OperationCode = .get,
+        _ role: ReadAdmission.Role = .leader, code: OperationCode = .get,
         flags: OperationFlags = [], phase: ShardPhase? = .owned, hasFetches: Bool = false,
-        hasPendingWrite: Bool = false, hasUnconfirmedRead: Bool = false
+        hasPendingWrite: Bool = false
     ) throws -> Path {
         let shard = Shard(
             id: ShardID(1), table: TableID(1), range: .all, group: GroupID(1), epoch: Epoch(1),
@@ -28,11 +28,10 @@ import Testing
             let key = StorageKey(keyBytesMax: 1)
             key.set(StoreID(1), shard.table, .range, key: operation.key)
             let decision = ReadAdmission(role: role, hasFetches: hasFetches).decide(
-                operation, key: key, locate: { owned }, hasPendingWrite: hasPendingWrite,
-                hasUnconfirmedRead: hasUnconfirmedRead)
+                operation, key: key, locate: { owned }, hasPendingWrite: hasPendingWrite)
             return switch decision {
             case .now: .now
-            case .ordered(let isLeased): isLeased ? .ordered : .majority
+            case .ordered: .ordered
             case .stale: .stale
             case .notLeader: .notLeader
             }
@@ -48,9 +47,7 @@ import Testing
             (.unavailable, [.notLeader, .notLeader, .notLeader]),
             (.follower, [.notLeader, .notLeader, .stale]),
             (.suspendedLeader, [.notLeader, .notLeader, .stale]),
-            (.leader, [.majority, .majority, .stale]),
-            (.leaseholder(canPropose: false), [.now, .notLeader, .stale]),
-            (.leaseholder(canPropose: true), [.now, .majority, .stale]),
+            (.leader, [.now, .now, .stale]),
         ]
         for (role, paths) in expected {
             #expect(
@@ -61,7 +58,6 @@ import Testing
     @Test func aReadDoesNotOvertakeEarlierRequests() throws {
         #expect(try path(hasFetches: true) == .ordered)
         #expect(try path(hasPendingWrite: true) == .ordered)
-        #expect(try path(hasUnconfirmedRead: true) == .ordered)
     }
 
     @Test func onlyPlainReadsOfOwnedShardsAreImmediate() throws {

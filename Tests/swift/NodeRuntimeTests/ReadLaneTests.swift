@@ -50,18 +50,17 @@ import WireProtocol
         outcome = lane.serve(
             &frames, clock: clock * 1_000_000,
             isPostponed: { Bytes($0.key) == Bytes(waiting.utf8) },
-            unconfirmed: UnconfirmedResponses(),
             replica: { _ in
                 ReadLane.Group(
                     admission: ReadAdmission(
-                        role: .leaseholder(canPropose: true), hasFetches: false),
+                        role: .leader, hasFetches: false),
                     store: fixture.store, requests: queue)
             })
         var responses = [String?](repeating: nil, count: operations.count)
-        try lane.responses.take().withUnsafeBytes { bytes in
-            guard let frame = try Frame.parse(bytes) else { return }
-            #expect(frame.kind == .responses && frame.byteCount == bytes.count)
-            var reader = ByteReader(frame.body)
+        var encoded = Bytes()
+        for served in outcome.groups { served.forEachFrame { encoded += $2 } }
+        try encoded.withUnsafeBytes { bytes in
+            var reader = ByteReader(bytes)
             while !reader.isAtEnd {
                 let response = try Response(from: &reader)
                 #expect(response.error == nil)
@@ -86,13 +85,17 @@ import WireProtocol
         let reads = [get("a"), get("b", flags: .withoutValue), put("d", [1]), get("c")]
         #expect(try answers(reads) == ["a", "", nil, "-"])
         #expect([outcome.yield.answered, outcome.yield.left, outcome.yield.groups] == [3, 1, 1])
-        #expect(outcome.frames.map { [Int($0.received), $0.count] } == [[7, 3]])
-        let runs = outcome.tallies.flatMap(\.reads.runs)
+        var frames: [[Int]] = []
+        for served in outcome.groups {
+            served.forEachFrame { received, count, _ in frames.append([Int(received), count]) }
+        }
+        #expect(frames == [[7, 3]])
+        let runs = outcome.groups.flatMap(\.tally.runs)
         let recordBytes = StorageLayout.recordHeaderByteCount + 1
         #expect(runs.map { [$0.count, $0.receivedBytes, $0.sentBytes] } == [[3, 3, recordBytes]])
     }
 
-    @Test(arguments: [OperationFlags.quorumRead, .acksAll, .previousImported])
+    @Test(arguments: [OperationFlags.acksAll, .previousImported])
     func aReadThatWantsMoreStays(flags: OperationFlags) throws {
         #expect(try answers([get("a", flags: flags), get("a"), get("b")]) == [nil, nil, "b"])
     }

@@ -117,10 +117,10 @@ struct ReplicaTests {
         var one = Driven(voters: [1])
         one.step(.nominate(Term(1)))
         #expect(one.replica.role == .leader)
-        #expect(one.replica.canServeReads(at: one.now))
+        #expect(one.replica.holdsLease(at: one.now))
         one.step(.propose([[1], [2]]))
         #expect(one.replica.commit == LogIndex(3))
-        one.step(.read(token: 7, .quorum))
+        one.step(.read(token: 7))
         #expect(one.effects.readsReady.map(\.token) == [7])
     }
 
@@ -367,7 +367,7 @@ struct ReplicaTests {
                 term: leader.replica.term, accepted: true, sentAt: leader.now + .seconds(9),
                 round: 0, match: .none))
         #expect(leader.replica.commit == LogIndex(1))
-        #expect(!leader.replica.canServeReads(at: leader.now))
+        #expect(!leader.replica.holdsLease(at: leader.now))
     }
 
     @Test func theLeaseEndsBeforeTheFollowersPromise() {
@@ -379,8 +379,8 @@ struct ReplicaTests {
                 match: LogIndex(1)))
         let tuning = leader.replica.tuning
         let end = start + tuning.leaseDuration
-        #expect(leader.replica.canServeReads(at: start))
-        #expect(!leader.replica.canServeReads(at: end))
+        #expect(leader.replica.holdsLease(at: start))
+        #expect(!leader.replica.holdsLease(at: end))
         let drift = Nanoseconds(tuning.leaseDuration.count * tuning.clockDriftPermille / 1_000)
         let expiry = leader.replica.leaseState.leaseExpiry(at: end)
         #expect(expiry == start + (tuning.leaseDuration - drift))
@@ -508,7 +508,7 @@ struct ReplicaTests {
         leader.step(.tick)
         #expect(leader.returnedStamps == [nil, nil], "its lease is over")
         // What it knew when it sent heartbeats last it still knows.
-        #expect(!leader.replica.canServeReads(at: leader.now))
+        #expect(!leader.replica.holdsLease(at: leader.now))
         let age = leader.replica.leaseState.stateAge(at: leader.now)
         #expect(age.map { $0 > .milliseconds(250) && $0 < .milliseconds(256) } == true)
     }
@@ -624,7 +624,7 @@ struct ReplicaTests {
         tuning.quorumReadsMax = 2
         var leader = Driven(tuning: tuning)
         leader.lead()
-        for token in 1...3 { leader.step(.read(token: UInt64(token), .quorum)) }
+        for token in 1...3 { leader.step(.read(token: UInt64(token))) }
         #expect(leader.effects.readsRefused.map(\.token) == [3])
         leader.receive(
             .appendResponse(

@@ -41,7 +41,7 @@ final class ScriptedCluster {
         case "propose": step(number(0), .propose(words.dropFirst().map { Bytes($0.utf8) }))
         case "read":
             token += 1
-            step(number(0), .read(token: token, words[1] == "lease" ? .lease : .quorum))
+            step(number(0), .read(token: token))
         case "transfer": step(number(0), .transferLeadership(to: ReplicaID(number(1))))
         case "step-down": step(number(0), .stepDown)
         case "unreachable": step(number(0), .unreachable(ReplicaID(number(1))))
@@ -267,7 +267,7 @@ final class ScriptedCluster {
             if membership.isJoint { text += " outgoing \(list(membership.outgoing))" }
             if !membership.learners.isEmpty { text += " learners \(list(membership.learners))" }
             if replica.role == .leader {
-                text += replica.canServeReads(at: now) ? " lease" : " no lease"
+                text += replica.holdsLease(at: now) ? " lease" : " no lease"
             }
             output.append(text)
             for follower in replica.progress {

@@ -8,19 +8,18 @@ public struct ReadAdmission: Sendable {
         /// The replica has failed, belongs to a quorum table, or its node is stopping.
         case unavailable
         case follower
-        /// Still the leader, but without a lease and unable to propose, as during a transfer.
+        /// The replica leads, but has not applied its predecessors' entries yet, or has told its successor to campaign.
         case suspendedLeader
-        /// The replica leads without a lease, but can have a majority confirm its leadership for a read.
+        /// The replica leads, and can have a majority confirm that for a read.
         case leader
-        case leaseholder(canPropose: Bool)
     }
 
     public enum Decision {
-        /// The read is answered at once from the engine. Read lanes serve only reads with this decision.
+        /// The value is read at once from the engine. Read lanes serve only reads with this decision.
         case now(OwnedShard)
-        /// The read goes through the ordered path, where it may wait for earlier requests, for the shard's former owner
-        /// or, without a lease, for a majority.
-        case ordered(isLeased: Bool)
+        /// The read goes through the ordered path, where it may wait for earlier requests or for the shard's former
+        /// owner.
+        case ordered
         /// The read is served from the applied state, if that is recent enough.
         case stale
         case notLeader
@@ -36,37 +35,30 @@ public struct ReadAdmission: Sendable {
         self.hasFetches = hasFetches
     }
 
-    /// Decides how the replica serves the read `operation`.
+    /// Decides how the replica serves the read `operation`. After `.now` and `.ordered`, the response must wait for a
+    /// majority's confirmation.
     ///
     /// - Parameter locate: Sets `key` and returns the operation's shard, or returns nil if the request is invalid here.
     /// - Parameter hasPendingWrite: Whether a write of `key` is pending. It is evaluated after `locate`.
-    /// - Parameter hasUnconfirmedRead: Whether an earlier read of the key is waiting for a majority.
     @inlinable @inline(__always)
     public func decide(
         _ operation: ClientOperation, key: StorageKey, locate: () -> OwnedShard?,
-        hasPendingWrite: @autoclosure () -> Bool, hasUnconfirmedRead: @autoclosure () -> Bool
+        hasPendingWrite: @autoclosure () -> Bool
     ) -> Decision {
         if operation.flags.contains(.stale) {
             switch role {
             case .unavailable: return .notLeader
             case .follower: return .stale
-            case .suspendedLeader, .leader, .leaseholder:
+            case .suspendedLeader, .leader:
                 // No replica has a key that is not copied yet, so the leader reads it from the former owner.
                 guard operation.code == .get, let owned = locate(), !owned.isFinal(key.routedKey)
                 else { return .stale }
             }
         }
-        switch role {
-        case .unavailable, .follower, .suspendedLeader: return .notLeader
-        case .leader: return .ordered(isLeased: false)
-        case .leaseholder(let canPropose):
-            if operation.flags.contains(.quorumRead) {
-                return canPropose ? .ordered(isLeased: false) : .notLeader
-            }
-        }
+        guard case .leader = role else { return .notLeader }
         guard operation.isPlainRead, !hasFetches, let owned = locate(), case .owned = owned.phase,
-            !hasPendingWrite(), !hasUnconfirmedRead()
-        else { return .ordered(isLeased: true) }
+            !hasPendingWrite()
+        else { return .ordered }
         return .now(owned)
     }
 }
@@ -75,6 +67,6 @@ extension ClientOperation {
     /// A read of one record at the default consistency level, without side effects.
     @inlinable
     public var isPlainRead: Bool {
-        (code == .get || code == .readRecord) && flags.isSubset(of: .withoutValue)
+        (code == .get || code == .readRecord) && flags.isSubset(of: [.withoutValue, .quorumRead])
     }
 }

@@ -1,112 +1,104 @@
 import KVBase
-import ReplicationCore
 
-/// Holds the responses to reads until a majority has confirmed that their replica led when they arrived.
+/// Holds the responses to reads until a majority has confirmed that their replica led after they arrived.
 ///
-/// The value is read at once, or in order with the writes of its key, so that the order of requests does not depend on when the
-/// confirmation comes. A read is tracked from `ask` until it has both its response and its confirmation.
+/// The reads that a group admits in one turn share one numbered *confirmation*. A value is read at once, or in order
+/// with the writes of its key, so the order of requests does not depend on when the confirmation comes. A response may
+/// also be ready only after its confirmation has ended.
 public struct UnconfirmedResponses: Sendable {
-    /// What to do with a response that is ready.
-    public enum Verdict: Sendable {
-        /// Send it now.
-        case send
-        /// Pass it to `hold`, because the confirmation is still pending.
-        case keep
+    public enum State: Hashable, Sendable {
+        /// The confirmation is still missing. The value is the index to pass to `hold`.
+        case pending(Int)
+        case confirmed
         /// The leadership was not confirmed, so the read must be repeated.
-        case refuse
-    }
-
-    private enum State {
-        case asked
         case refused
-        case answered(Waiter, Bytes)
     }
 
-    /// The limit for the total size of held responses.
-    public static let bytesMax = 64 << 20
+    /// Consecutive responses to one session.
+    public struct Run: Sendable {
+        /// For a run from a read lane, it has no token.
+        public let waiter: Waiter
+        /// The number of responses if a read lane wrote them; nil for a single response from the event loop.
+        public let laneCount: Int?
+        /// The place of the encoded responses in `Batch.responses`.
+        public let bytes: Range<Int>
+    }
 
-    private var reads: [UInt32: (group: GroupID, keyHash: UInt64, state: State)] = [:]
-    /// The number of tracked reads per key hash; never 0.
-    private var keys: [UInt64: Int] = [:]
-    /// The number of tracked reads per group; never 0.
-    private var groups: [GroupID: Int] = [:]
-    private var lastNumber: UInt32 = 0
-    /// The total size of the held responses.
-    public private(set) var byteCount = 0
+    /// The responses that wait for one confirmation.
+    public struct Batch: Sendable {
+        fileprivate let number: UInt64
+        public let group: GroupID
+        public fileprivate(set) var responses = ByteWriter()
+        public fileprivate(set) var runs: [Run] = []
+    }
+
+    private static let refusalsMax = 4_096
+
+    /// The pending confirmations, in ascending order.
+    private var batches: [Batch] = []
+    private var lastNumber: UInt64 = 0
+    /// The latest refused confirmations. All up to `forgotten` count as refused too, which only costs a retry.
+    private var refused: [UInt64] = []
+    private var forgotten: UInt64 = 0
 
     public init() {}
 
-    public var count: Int { reads.count }
+    /// The number of pending confirmations.
+    public var count: Int { batches.count }
 
-    public func hasRead(of group: GroupID) -> Bool { groups[group] != nil }
-
-    public func hasRead(ofKey key: UnsafeRawBufferPointer) -> Bool {
-        !reads.isEmpty && keys[stableHash(key)] != nil
+    /// Starts a confirmation, and returns its number for `Waiter.confirmation`, which is never 0.
+    public mutating func open(for group: GroupID) -> UInt32 {
+        repeat { lastNumber += 1 } while UInt32(truncatingIfNeeded: lastNumber) == 0
+        batches.append(Batch(number: lastNumber, group: group))
+        return UInt32(truncatingIfNeeded: lastNumber)
     }
 
-    /// Starts tracking a read whose response must wait for a confirmation of leadership, sets `waiter.confirmation`,
-    /// and returns the Raft event that requests the confirmation. Returns nil if the read need not wait.
-    ///
-    /// A read without a lease waits instead of being refused, or later writes would overtake it. A read with a lease
-    /// waits only if earlier reads of its key are waiting: if they had to be repeated, they could see a newer value
-    /// than this read.
-    public mutating func ask(
-        _ group: GroupID, key: UnsafeRawBufferPointer, isLeased: Bool, _ waiter: inout Waiter
-    ) -> Event? {
-        if isLeased, !hasRead(ofKey: key) { return nil }
-        let hash = stableHash(key)
-        repeat { lastNumber &+= 1 } while lastNumber == 0 || reads[lastNumber] != nil
-        reads[lastNumber] = (group, hash, .asked)
-        keys[hash, default: 0] += 1
-        groups[group, default: 0] += 1
-        waiter.confirmation = lastNumber
-        return .read(token: UInt64(lastNumber), isLeased ? .lease : .quorum)
+    public func state(of number: UInt32) -> State {
+        let number = widened(number)
+        if let index = index(of: number) { return .pending(index) }
+        return number <= forgotten || refused.contains(number) ? .refused : .confirmed
     }
 
-    /// Decides what to do with the response to a read. Unless the verdict is `.keep`, the read is no longer tracked.
-    public mutating func verdict(for number: UInt32, isError: Bool) -> Verdict {
-        guard let read = reads[number] else { return .send }
-        if case .asked = read.state, !isError { return .keep }
-        _ = remove(number)
-        if case .refused = read.state, !isError { return .refuse }
-        return .send
+    /// Keeps the responses that `body` encodes for the pending confirmation at `index`, and returns their size.
+    @inline(__always)
+    public mutating func hold(
+        at index: Int, for waiter: Waiter, laneCount: Int? = nil, _ body: (inout ByteWriter) -> Void
+    ) -> Int {
+        let start = batches[index].responses.count
+        body(&batches[index].responses)
+        let bytes = start..<batches[index].responses.count
+        batches[index].runs.append(Run(waiter: waiter, laneCount: laneCount, bytes: bytes))
+        return bytes.count
     }
 
-    /// Stops tracking a read that will be restarted or never answered. Returns its waiter as it was before `ask`.
-    @discardableResult public mutating func withdraw(_ waiter: Waiter) -> Waiter {
-        guard waiter.slot >= 0 else { return waiter }
-        _ = remove(waiter.confirmation)
-        var waiter = waiter
-        waiter.confirmation = 0
-        return waiter
+    /// Ends a confirmation that a majority has given, and returns its responses. Returns nil if it has ended before.
+    public mutating func confirm(_ number: UInt32) -> Batch? {
+        index(of: widened(number)).map { batches.remove(at: $0) }
     }
 
-    public mutating func hold(_ response: Bytes, for waiter: Waiter) {
-        reads[waiter.confirmation]?.state = .answered(waiter, response)
-        byteCount += response.count
+    /// Ends a confirmation that will not be given, and returns its responses. Returns nil if it has ended before.
+    public mutating func refuse(_ number: UInt32) -> Batch? {
+        guard let batch = confirm(number) else { return nil }
+        if refused.count == Self.refusalsMax { forgotten = max(forgotten, refused.removeFirst()) }
+        refused.append(batch.number)
+        return batch
     }
 
-    /// Records the confirmation of a read, and returns its held response if it has one.
-    public mutating func confirm(_ number: UInt32) -> (Waiter, Bytes)? { remove(number) }
-
-    /// Records that a read will not be confirmed. Returns its waiter if its response was already held.
-    public mutating func refuse(_ number: UInt32) -> Waiter? {
-        if case .answered = reads[number]?.state { return remove(number)?.0 }
-        reads[number]?.state = .refused
-        return nil
+    public func pendingNumbers(of group: GroupID) -> [UInt32] {
+        batches.filter { $0.group == group }.map { UInt32(truncatingIfNeeded: $0.number) }
     }
 
-    /// Refuses all reads of a replica that has stopped, and returns the waiters whose responses were held.
-    public mutating func refuseAll(of group: GroupID) -> [Waiter] {
-        reads.filter { $0.value.group == group }.keys.sorted().compactMap { refuse($0) }
+    /// Returns the latest confirmation with these low 32 bits. No request lives long enough to mean an earlier one.
+    private func widened(_ number: UInt32) -> UInt64 {
+        lastNumber &- UInt64(UInt32(truncatingIfNeeded: lastNumber) &- number)
     }
 
-    private mutating func remove(_ number: UInt32) -> (Waiter, Bytes)? {
-        guard let read = reads.removeValue(forKey: number) else { return nil }
-        keys[read.keyHash] = keys[read.keyHash].flatMap { $0 > 1 ? $0 - 1 : nil }
-        groups[read.group] = groups[read.group].flatMap { $0 > 1 ? $0 - 1 : nil }
-        guard case .answered(let waiter, let response) = read.state else { return nil }
-        byteCount -= response.count
-        return (waiter, response)
+    private func index(of number: UInt64) -> Int? {
+        var (low, high) = (0, batches.count)
+        while low < high {
+            let middle = (low + high) / 2
+            if batches[middle].number < number { low = middle + 1 } else { high = middle }
+        }
+        return low < batches.count && batches[low].number == number ? low : nil
     }
 }

@@ -31,8 +31,8 @@ public struct Waiter: Sendable {
         self.user = user
     }
 
-    /// The number under which `UnconfirmedResponses` tracks this read while a majority must confirm the leadership, or
-    /// 0 if it is not tracked. Precondition: the request is from a router.
+    /// The number of the confirmation that the response to this read must wait for (`UnconfirmedResponses`), or 0 if
+    /// it needs none. Precondition: the request is from a router.
     public var confirmation: UInt32 {
         get { UInt32(truncatingIfNeeded: token >> 32) }
         set { token = UInt64(newValue) << 32 | UInt64(UInt32(truncatingIfNeeded: token)) }

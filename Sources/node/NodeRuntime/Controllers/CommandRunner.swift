@@ -128,7 +128,7 @@ final class CommandRunner {
             }
         case .listShards(let group):
             // Without the lease, a deposed leader could report an old state.
-            let replica = try leader(of: group) { $0.core.canServeReads(at: context.now) }
+            let replica = try leader(of: group) { $0.core.holdsLease(at: context.now) }
             controllers.finish(waiter, error: nil, shards: replica.store.state.inventories)
         case .checkSplit(let group, let shard):
             try leader(of: group).programs.log.checkSplit(of: shard)

@@ -219,20 +219,18 @@ final class ShardImporter {
     }
 
     /// Answers the operations waiting in `fetch` from the fetched record without logging it, and returns true, if only
-    /// reads wait, the leader has its lease, no write of the key is pending, and the record needs no logged expiry.
+    /// reads wait, the leader can serve them, no write of the key is pending, and the record needs no logged expiry.
     /// Otherwise returns false and answers nothing. Precondition: this group has no newer record.
     private func read(
         _ fetch: PendingFetches.Fetch, of key: Bytes, from record: ShardRecords.Record,
         _ owned: OwnedShard
     ) -> Bool {
         // A shard whose copy is finished keeps no tombstones: only its own records count then.
-        guard owned.isImporting, raft.core.canServeReads(at: context.now),
+        guard owned.isImporting, raft.core.canRead,
             !writes.requests.isWritten(key.withUnsafeBytes { stableHash($0) })
         else { return false }
         for (bytes, _) in fetch.operations {
-            let isRead = try? bytes.withOperation {
-                !$0.code.isWrite && !$0.flags.contains(.quorumRead)
-            }
+            let isRead = try? bytes.withOperation { !$0.code.isWrite }
             guard isRead == true else { return false }
         }
         return record.withStored { record in

@@ -19,12 +19,36 @@ final class ReadLane {
         var requests: RequestQueue
     }
 
-    /// The statistics of one call of `serve`, which the event loop adds to the node's metrics.
+    /// The reads that one call of `serve` has executed in one group. Their responses must wait for its confirmation.
+    struct Served {
+        let group: GroupID
+        var tally = ReadTally()
+        fileprivate var responses = ByteWriter()
+        /// For each frame of requests: its arrival time (`Waiter.received`), the number of reads, and where their
+        /// responses end.
+        fileprivate var frames: [(received: UInt32, count: Int, end: Int)] = []
+
+        /// Passes each frame's arrival time, its number of reads and their encoded responses to `body`.
+        func forEachFrame(_ body: (UInt32, Int, UnsafeRawBufferPointer) -> Void) {
+            responses.bytes.withUnsafeBytes { bytes in
+                var start = 0
+                for (received, count, end) in frames {
+                    body(received, count, UnsafeRawBufferPointer(rebasing: bytes[start..<end]))
+                    start = end
+                }
+            }
+        }
+
+        fileprivate mutating func didRespond(received: UInt32) {
+            let earlier = frames.last?.received == received ? frames.removeLast().count : 0
+            frames.append((received, earlier + 1, responses.count))
+        }
+    }
+
+    /// The result of one call of `serve`.
     struct Outcome {
         var yield = LaneScheduler.Yield()
-        /// The number of reads answered from each frame, with the frame's arrival time (`Waiter.received`).
-        var frames: [(received: UInt32, count: Int)] = []
-        var tallies: [(group: GroupID, reads: ReadTally)] = []
+        var groups: [Served] = []
         var timing: Timing?
     }
 
@@ -37,9 +61,6 @@ final class ReadLane {
         var cpuTime = Nanoseconds.zero
     }
 
-    /// The responses of `serve`, encoded as a frame. The event loop moves them to the connection.
-    @exclusivity(unchecked) var responses = ByteWriter()
-
     /// A lane's private copy of a group's constants, because threads that retain one shared object slow each other down.
     private final class Source {
         let admission: ReadAdmission
@@ -48,11 +69,11 @@ final class ReadLane {
         let requests: RequestQueue
         let time: ReadTime
         let reader: any QuickReader
-        @exclusivity(unchecked) var tally = ReadTally()
+        @exclusivity(unchecked) var served: Served
 
         init(_ group: Group, _ reader: any QuickReader, clock: UInt64) {
             (store, state, requests) = (group.store.id, group.store.state, group.requests)
-            admission = group.admission
+            (admission, served) = (group.admission, Served(group: group.store.group))
             time = ReadTime(floor: state.floor, clock: clock)
             self.reader = reader
         }
@@ -66,13 +87,12 @@ final class ReadLane {
     /// still waiting. `replica` looks up a group's replica, and is called once per group.
     func serve(
         _ frames: inout UnreadFrames, clock: UInt64, isPostponed: (ClientOperation) -> Bool,
-        unconfirmed: UnconfirmedResponses, timing: Timing? = nil,
+        timing: Timing? = nil,
         replica: (GroupID) -> Group?
     ) -> Outcome {
         var outcome = Outcome(timing: timing)
         var sources = Sources(clock: clock)
         var passed = PassedKeys()
-        let start = Frame.begin(.responses, in: &responses)
         let left = frames.sift(bytesMax: LaneScheduler.laneBytesMax) {
             (reader, frame) throws(DatabaseError) in
             guard frame.isRaftGroup else {
@@ -85,28 +105,18 @@ final class ReadLane {
             let operation = try ClientOperation(from: &reader)
             guard operation.isPlainRead, !passed.precede(operation), !isPostponed(operation),
                 let source = sources.source(of: operation.group, replica),
-                (try? respond(operation, token, from: source, unconfirmed, &outcome.timing)) == true
+                (try? respond(operation, token, from: source, &outcome.timing)) == true
             else {
                 passed.add(operation)
                 outcome.yield.leftBytes += operation.bytes.count
                 return false
             }
-            if outcome.frames.last?.received != frame.received {
-                outcome.frames.append((frame.received, 0))
-            }
-            outcome.frames[outcome.frames.count - 1].count += 1
+            source.served.didRespond(received: frame.received)
             outcome.yield.answered += 1
             return true
         }
-        if outcome.frames.isEmpty {
-            responses.removeAll()
-        } else {
-            Frame.end(start, in: &responses)
-        }
         (outcome.yield.left, outcome.yield.groups) = (left, sources.all.count)
-        outcome.tallies = sources.all.elements.compactMap { group, source in
-            source.map { (group, $0.tally) }
-        }
+        outcome.groups = sources.all.elements.compactMap { $0.source?.served }
         return outcome
     }
 
@@ -114,13 +124,12 @@ final class ReadLane {
     /// event loop, which also reports any error.
     private func respond(
         _ operation: ClientOperation, _ token: UInt32, from source: Source,
-        _ unconfirmed: UnconfirmedResponses, _ timing: inout Timing?
+        _ timing: inout Timing?
     ) throws(DatabaseError) -> Bool {
         guard operation.key.count <= Self.recordBytesMax else { return false }
         let decision = source.admission.decide(
             operation, key: key, locate: { try? locate(operation, in: source) },
-            hasPendingWrite: source.requests.isWritten(key),
-            hasUnconfirmedRead: unconfirmed.hasRead(ofKey: operation.key))
+            hasPendingWrite: source.requests.isWritten(key))
         guard case .now(let owned) = decision else { return false }
         let names = try operation.fieldNames()
         return source.reader.get(key.bytes) { bytes in
@@ -130,9 +139,10 @@ final class ReadLane {
                 presentBytes <= Self.recordBytesMax
             else { return false }
             response.respond(operation) {
-                responses.writeResponse(token: token, flags: $0, sequencer: $1, payload: $2)
+                source.served.responses.writeResponse(
+                    token: token, flags: $0, sequencer: $1, payload: $2)
             }
-            source.tally.add(
+            source.served.tally.add(
                 owned.shard, key.routedKey, received: operation.key.count + operation.value.count,
                 sent: presentBytes, &random)
             if var waiter = timing?.waiter {

@@ -87,7 +87,7 @@ final class HubServer {
     private func standing(for batch: HubBatch) -> Hub.Standing {
         let now = context.now
         guard let replica = leader(in: batch.term), !context.refusesRequests,
-            replica.core.canServeReads(at: now)
+            replica.core.holdsLease(at: now)
         else { return .notLeader }
         guard
             let epoch = (try? replica.store.state.shards.ownedOrLocked(batch.shard, batch.epoch))?

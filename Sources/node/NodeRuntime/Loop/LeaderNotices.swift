@@ -32,7 +32,7 @@ struct LeaderNotices {
         for session in sessions.all where !session.connection.isCongested {
             if costs.isMeasuring { session.announceCosts() }
             for replica in replicas.elements
-            where replica.isRaftGroup && !replica.isFailed && replica.core.canServeReads(at: now) {
+            where replica.isRaftGroup && !replica.isFailed && replica.core.holdsLease(at: now) {
                 sendLeader(to: session, replica)
             }
         }

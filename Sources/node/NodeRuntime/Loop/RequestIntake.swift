@@ -222,7 +222,6 @@ final class RequestIntake {
     /// Executes an encoded operation: either a router's that has waited, or a controller's. Does nothing if the router
     /// has disconnected.
     func carryOut(_ operation: Bytes, _ waiter: Waiter) {
-        let waiter = responder.unconfirmed.withdraw(waiter)
         let session = sessions[waiter]
         guard session != nil || waiter.slot == Waiter.commandSlot else { return }
         do throws(DatabaseError) {
@@ -248,7 +247,7 @@ final class RequestIntake {
                 carryOut(operation, waiter)
             } else if busy.contains(waiter.slot) || !admit(index) {
                 busy.insert(waiter.slot)
-                left.append((operation, responder.unconfirmed.withdraw(waiter)))
+                left.append((operation, waiter))
             }
         }
         for (operation, waiter) in left.reversed() {
@@ -286,7 +285,7 @@ final class RequestIntake {
 
     /// Admits an operation that has waited and is now first in line. Returns false if it must wait again.
     func admit(_ operation: Bytes, _ waiter: Waiter) -> Bool {
-        (try? operation.withOperation { admit($0, responder.unconfirmed.withdraw(waiter)) }) ?? true
+        (try? operation.withOperation { admit($0, waiter) }) ?? true
     }
 
     /// Passes the operation to its replica, or refuses it. Returns false if it must be retried later.
@@ -415,8 +414,7 @@ final class RequestIntake {
 
     /// Runs the sessions' read lanes in parallel, and returns their outcomes, with nil where time ran out.
     ///
-    /// The node does not change meanwhile, so any thread may read it. One lease check covers all reads, because they
-    /// arrived before it and the engines do not change.
+    /// The node does not change meanwhile, so any thread may read it.
     private func runLanes(of sessions: [RouterSession], from began: Instant, until end: Instant)
         -> [ReadLane.Outcome?]
     {
@@ -426,7 +424,7 @@ final class RequestIntake {
         let waited = outcomes.withUnsafeMutableBufferPointer { buffer in
             readers.share(parts: sessions.count, with: helpers) { [buffer] index in
                 guard index == 0 || now <= end else { return }
-                buffer[index] = runLane(of: sessions[index], at: began, clock: clock)
+                buffer[index] = runLane(of: sessions[index], clock: clock)
             }
         }
         let ended = now
@@ -436,10 +434,10 @@ final class RequestIntake {
 
     /// Answers the session's plain reads with its `ReadLane`, and measures the CPU time if sampled. Any thread may call
     /// this.
-    private func runLane(of session: RouterSession, at now: Instant, clock: UInt64)
+    private func runLane(of session: RouterSession, clock: UInt64)
         -> ReadLane.Outcome
     {
-        let (postponed, unconfirmed) = (session.postponed, responder.unconfirmed)
+        let postponed = session.postponed
         let timing = costs.scale(forBytes: session.unread.byteCount).map {
             ReadLane.Timing(
                 waiter: Waiter(slot: session.slot, generation: session.generation, token: 0),
@@ -448,11 +446,11 @@ final class RequestIntake {
         let start = timing == nil ? Nanoseconds.zero : vitals.threadClock()
         var outcome = session.lane.serve(
             &session.unread, clock: clock,
-            isPostponed: { postponed.precede($0) }, unconfirmed: unconfirmed, timing: timing,
+            isPostponed: { postponed.precede($0) }, timing: timing,
             replica: { group in
                 replicas[group].map {
                     ReadLane.Group(
-                        admission: $0.readAdmission(at: now), store: $0.store,
+                        admission: $0.readAdmission, store: $0.store,
                         requests: $0.writes.requests
                     )
                 }
@@ -464,13 +462,17 @@ final class RequestIntake {
     private func finish(_ outcome: ReadLane.Outcome, of session: RouterSession, began: Instant) {
         if outcome.yield.answered > 0 { costs.charge(outcome.timing, in: session) }
         session.didRunLane(leaving: outcome.yield.left)
-        for (received, count) in outcome.frames {
-            let waiter = Waiter(
-                slot: session.slot, generation: session.generation, token: 0, received: received)
-            context.metrics.loopWait.observe(waiter.age(at: began), count: UInt64(count))
-            context.times.record(waiter, .ok, count: count)
+        for served in outcome.groups {
+            guard let replica = replicas[served.group] else { continue }
+            replica.writes.counter.count(served.tally)
+            served.forEachFrame { received, count, responses in
+                let waiter = Waiter(
+                    slot: session.slot, generation: session.generation, token: 0, received: received
+                )
+                context.metrics.loopWait.observe(waiter.age(at: began), count: UInt64(count))
+                responder.hold(responses, count: count, for: replica.raft.confirming(waiter))
+            }
         }
-        for (group, reads) in outcome.tallies { replicas[group]?.writes.counter.count(reads) }
         context.metrics.gets.increment(by: UInt64(outcome.yield.answered))
         context.metrics.laneReads.increment(by: UInt64(outcome.yield.answered))
         laneScheduler.didSift(outcome.yield, at: began)

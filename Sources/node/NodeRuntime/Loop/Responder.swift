@@ -86,24 +86,72 @@ final class Responder {
         }
     }
 
-    /// Records that a majority has confirmed the read with this confirmation number. Its response is sent now if it was
-    /// held back, and otherwise as soon as it is ready.
-    func majorityConfirmed(_ number: UInt32) {
-        guard let (waiter, response) = unconfirmed.confirm(number) else { return }
-        respond(waiter, .ok) { $0.writeRaw(response) }
+    // MARK: Confirmations
+
+    /// Holds `count` encoded responses of a read lane for the confirmation that `waiter` names, which must be pending.
+    func hold(_ responses: UnsafeRawBufferPointer, count: Int, for waiter: Waiter) {
+        guard case .pending(let index) = unconfirmed.state(of: waiter.confirmation) else {
+            preconditionFailure("internal error: a lane's reads have no pending confirmation")
+        }
+        let byteCount = unconfirmed.hold(at: index, for: waiter, laneCount: count) {
+            $0.writeRaw(responses)
+        }
+        sessions[waiter]?.didHold(byteCount)
     }
+
+    /// Sends the responses that have waited for this confirmation.
+    func confirm(_ number: UInt32) {
+        release(unconfirmed.confirm(number)) { run, responses, session in
+            context.times.record(run.waiter, .ok, count: run.laneCount ?? 1)
+            session.respond { $0.writeRaw(responses) }
+        }
+    }
+
+    /// Tells the routers to repeat the reads that have waited for this confirmation, at the leader that `hint` names.
+    func refuse(_ number: UInt32, _ hint: LeaderHint) {
+        var payload = ByteWriter()
+        hint.encode(into: &payload)
+        release(unconfirmed.refuse(number)) { run, responses, session in
+            context.times.record(run.waiter, .notLeader, count: run.laneCount ?? 1)
+            var reader = ByteReader(responses)
+            while !reader.isAtEnd, let response = try? Response(from: &reader) {
+                payload.bytes.withUnsafeBytes { payload in
+                    session.respond {
+                        $0.writeResponse(token: response.token, error: .notLeader, payload: payload)
+                    }
+                }
+            }
+        }
+    }
+
+    private func release(
+        _ batch: UnconfirmedResponses.Batch?,
+        _ send: (UnconfirmedResponses.Run, UnsafeRawBufferPointer, RouterSession) -> Void
+    ) {
+        guard let batch else { return }
+        batch.responses.bytes.withUnsafeBytes { bytes in
+            for run in batch.runs {
+                guard let session = sessions.session(of: run.waiter) else { continue }
+                session.didRelease(run.bytes.count)
+                if run.laneCount == nil { observer?.didAnswer(run.waiter) }
+                send(run, UnsafeRawBufferPointer(rebasing: bytes[run.bytes]), session)
+            }
+        }
+    }
+
+    // MARK: Sending
 
     private func respond(
         _ waiter: Waiter, _ result: RequestResult, _ body: (inout ByteWriter) -> Void
     ) {
-        if waiter.confirmation != 0 {
-            switch unconfirmed.verdict(for: waiter.confirmation, isError: result != .ok) {
-            case .send: break
-            case .keep:
-                var response = ByteWriter()
-                body(&response)
-                return unconfirmed.hold(response.take(), for: waiter)
-            case .refuse:
+        // An error reveals no value, so it needs no confirmation.
+        if waiter.confirmation != 0, result == .ok {
+            switch unconfirmed.state(of: waiter.confirmation) {
+            case .confirmed: break
+            case .pending(let index):
+                guard let session = sessions[waiter] else { return }
+                return session.didHold(unconfirmed.hold(at: index, for: waiter, body))
+            case .refused:
                 return respondNotLeader(waiter, LeaderHint(term: .none, node: .none))
             }
         }

@@ -41,6 +41,8 @@ final class RouterSession {
     /// The cost reports of single requests. They are sent in one frame ahead of `output`, because alternating with the
     /// responses would take two frames for each request.
     private var costs = ByteWriter()
+    /// The size of the responses that wait for a confirmation, and of all that ever have.
+    @exclusivity(unchecked) private var held = (now: 0, ever: 0)
     private var frameStart = -1
     private var frameKind = FrameKind.responses
     private var reservedCosts: CostFrame?
@@ -56,12 +58,17 @@ final class RouterSession {
     /// Whether a response of `bytes` should wait: it is large, and so much is unsent that it would delay other clients
     /// and the requests of this turn.
     func isBusy(for bytes: Int) -> Bool {
-        bytes > Self.largeResponseBytes
-            && output.count + connection.pendingBytes >= Self.unsentBytesMax
+        bytes > Self.largeResponseBytes && unsentBytes >= Self.unsentBytesMax
     }
 
+    private var unsentBytes: Int { output.count + connection.pendingBytes + held.now }
+
+    /// Counts responses that wait for a majority's confirmation as unsent.
+    func didHold(_ byteCount: Int) { held = (held.now + byteCount, held.ever &+ byteCount) }
+    func didRelease(_ byteCount: Int) { held.now -= byteCount }
+
     /// Whether the peer has left too many responses unread.
-    var isCongested: Bool { output.count + connection.pendingBytes >= Self.backlogBytesMax }
+    var isCongested: Bool { unsentBytes >= Self.backlogBytesMax }
 
     /// Whether the session's new requests must stay in `unread`, because too many responses are unsent or too many
     /// requests are postponed.
@@ -97,7 +104,8 @@ final class RouterSession {
         frameStart = -1
     }
 
-    var outputBytes: Int { output.count }
+    /// A count that grows by the size of each response while a frame of requests is executed.
+    var outputBytes: Int { output.count &+ held.ever }
 
     func didReceiveFrame() { preparation.frames += 1 }
     func didReadAhead(for time: Nanoseconds) {
@@ -159,14 +167,8 @@ final class RouterSession {
 
     func didRead(_ count: Int) { leftByLane = leftByLane.flatMap { $0 > count ? $0 - count : nil } }
 
-    /// Sends the responses of the session's `ReadLane`, after those collected earlier, and records that the lane has
-    /// left `left` requests to the event loop.
-    func didRunLane(leaving left: Int) {
-        leftByLane = left > 0 ? left : nil
-        guard lane.responses.count > 0 else { return }
-        handOver()
-        connection.takeFrames(from: &lane.responses)
-    }
+    /// Records that the session's `ReadLane` has left `left` requests to the event loop.
+    func didRunLane(leaving left: Int) { leftByLane = left > 0 ? left : nil }
 
     private func handOver() {
         precondition(reservedCosts == nil, "internal error: a reserved frame was not filled")

@@ -291,7 +291,7 @@ final class ProgramQueue {
                 !(job.missedKeys && listings.isFetching(shards.main)),
                 !job.keyHashes.contains(where: writes.requests.isWritten)
             else { return wait(&job) }
-            let isRead = job.code == .query && raft.core.canServeReads(at: context.now)
+            let isRead = job.code == .query && raft.core.canRead
             if isRead, job.size == .short {
                 let attempt = try evaluateOnLoop(&job, in: shards, .applied, wallClock: wallClock)
                 guard let output = attempt.output else { return false }
@@ -497,14 +497,16 @@ final class ProgramQueue {
         raft.markDirty()
     }
 
-    /// Responds to a query without logging it, and returns true. Returns false, and does nothing, if the output has
-    /// effects or depends on an expiry that is not logged yet.
+    /// Responds to a query, without logging it, once a majority has confirmed the leader, and returns true. Returns
+    /// false, and does nothing, if the output has effects or depends on an expiry that is not logged yet.
     private func respondUnlogged(
         _ output: ProgramRunner.Output, to job: ProgramJob, in shards: ProgramShards
     ) -> Bool {
         guard !output.hasUnloggedExpiry, output.effects.isEmpty else { return false }
         meter.count(output, of: job, in: shards)
-        intake.respond(to: job.waiter, withEncoded: job.summary?.result ?? output.result.encode())
+        intake.respond(
+            to: raft.confirming(job.waiter),
+            withEncoded: job.summary?.result ?? output.result.encode())
         return true
     }
 

@@ -8,8 +8,8 @@ import ShardCore
 extension GroupReplica {
     private var responder: Responder { services.intake.responder }
 
-    /// Admits or refuses an operation. Writes are logged with this turn's entry. Reads get their response now, or in
-    /// order with the pending writes of their key. Returns false if the operation must be retried, because too many
+    /// Admits or refuses an operation. Writes are logged with this turn's entry. Reads are executed now, or in order with
+    /// the pending writes of their key. Returns false if the operation must be retried, because too many
     /// responses wait.
     ///
     /// A request for an outdated shard epoch is refused here, so that it costs no log entry. Applying checks again,
@@ -76,15 +76,12 @@ extension GroupReplica {
         return true
     }
 
-    /// Returns the `ReadAdmission` that decides how this replica serves reads at `now`, given its role and lease. Any
-    /// thread may call this while the event loop changes nothing.
-    func readAdmission(at now: Instant) -> ReadAdmission {
+    /// Decides how this replica serves reads. Any thread may read this while the event loop changes nothing.
+    var readAdmission: ReadAdmission {
         let role: ReadAdmission.Role =
             if !isRaftGroup || isFailed || context.refusesRequests {
                 .unavailable
-            } else if raft.core.canServeReads(at: now) {
-                .leaseholder(canPropose: raft.core.canPropose)
-            } else if raft.core.canPropose {
+            } else if raft.core.canRead {
                 .leader
             } else {
                 isLeader ? .suspendedLeader : .follower
@@ -94,16 +91,14 @@ extension GroupReplica {
     }
 
     private func admitRead(_ operation: ClientOperation, _ waiter: Waiter) -> Bool {
-        // The core must see the lease as the decision did.
-        let now = context.now
-        let decision = readAdmission(at: now).decide(
+        let decision = readAdmission.decide(
             operation, key: store.key, locate: { try? store.locate(operation) },
-            hasPendingWrite: writes.requests.isWritten(store.key),
-            hasUnconfirmedRead: responder.unconfirmed.hasRead(ofKey: operation.key))
+            hasPendingWrite: writes.requests.isWritten(store.key))
         switch decision {
         case .notLeader: raft.respondNotLeader(waiter)
         case .stale: return records.readStale(operation, waiter)
         case .now(let owned):
+            let waiter = raft.confirming(waiter)
             do throws(DatabaseError) {
                 guard try records.read(operation, owned, waiter, isOrdered: false) else {
                     return false
@@ -112,20 +107,7 @@ extension GroupReplica {
             } catch {
                 raft.refuse(waiter, error)
             }
-        case .ordered(let isLeased):
-            var waiter = waiter
-            if let event = responder.unconfirmed.ask(
-                group, key: operation.key, isLeased: isLeased, &waiter)
-            {
-                guard raft.core.canQueueRead,
-                    responder.unconfirmed.byteCount <= UnconfirmedResponses.bytesMax
-                else {
-                    responder.unconfirmed.withdraw(waiter)
-                    return false
-                }
-                step(event, at: now)
-            }
-            return admitInOrder(operation, waiter)
+        case .ordered: return admitInOrder(operation, raft.confirming(waiter))
         }
         return true
     }
@@ -134,16 +116,11 @@ extension GroupReplica {
         do throws(DatabaseError) {
             if waiter.acks == .all { try writes.checkVoters() }
             // Routers send an operation on several keys only after the client's earlier writes to them are answered.
-            let isAdmitted =
-                switch operation.code {
-                case .list: try lists.serveList(operation, waiter: waiter)
-                case .transact: try admitTransaction(operation, waiter)
-                case .readRecords: try records.readMany(operation, waiter)
-                default: try admitSingle(operation, waiter)
-                }
-            guard isAdmitted else {
-                responder.unconfirmed.withdraw(waiter)
-                return false
+            switch operation.code {
+            case .list: return try lists.serveList(operation, waiter: waiter)
+            case .transact: return try admitTransaction(operation, waiter)
+            case .readRecords: return try records.readMany(operation, waiter)
+            default: return try admitSingle(operation, waiter)
             }
         } catch {
             raft.refuse(waiter, error)

@@ -125,7 +125,8 @@ final class GroupReplica: HandoverReplica, ImportingReplica {
         if !raft.effects.spills.isEmpty { disk.spills.perform(raft.effects.spills, of: self) }
         let (snapshotsNeeded, roleChanged) = raft.finishEffects(onRefusal: { refusePending() })
         for replica in snapshotsNeeded { startSnapshot(to: replica) }
-        guard roleChanged else { return }
+        // Confirmed reads may have held back later writes.
+        guard roleChanged else { return writes.respondAlone() }
         if isLeader {
             writes.didBecomeLeader()
         } else {
@@ -170,7 +171,7 @@ final class GroupReplica: HandoverReplica, ImportingReplica {
         guard raft.accepts(message), let message = admit(message, from: from) else { return }
         step(.message(from: from, message))
         // For stale reads, a heartbeat proves the age of the state only once the backlog is applied.
-        if case .heartbeat = message, raft.backlog.isDue { raft.markDirty() }
+        if case .heartbeat(_, _, _, _, .some, _) = message, raft.backlog.isDue { raft.markDirty() }
         // A replacement waits for the follower's new position.
         if case .snapshotInstalled = message { context.reportSoon() }
     }
@@ -199,17 +200,23 @@ final class GroupReplica: HandoverReplica, ImportingReplica {
         shardTransfers.poll()
     }
 
-    /// Evaluates the waiting programs, and proposes the turn's queued writes to the Raft core as log entries.
+    /// Evaluates the waiting programs, asks a majority to confirm the turn's reads, and proposes its queued writes to
+    /// the Raft core as log entries.
     func propose() {
         defer { writes.counter.unchargedWrites.removeAll() }
         if writes.holds.hasReleased { admitReleased() }
         if !programs.log.commits.isIdle { programs.log.commits.advance() }
-        guard writes.requests.hasUnlogged || programs.hasWaiting else { return }
+        guard writes.requests.hasUnlogged || programs.hasWaiting else { return confirmReads() }
         let wallClock = writes.nextWallClock
         if programs.hasWaiting { programs.evaluate(wallClock: wallClock) }
+        confirmReads()
         guard writes.requests.hasUnlogged else { return }
         guard raft.core.canPropose else { return refusePending() }
         step(.propose(writes.makePayloads(wallClock: wallClock)))
+    }
+
+    private func confirmReads() {
+        if let event = raft.takeReadEvent() { step(event) }
     }
 
     // MARK: Stopping
@@ -240,9 +247,7 @@ final class GroupReplica: HandoverReplica, ImportingReplica {
         raft.failure = error
         writes.abandonLogged(error.asUnknownOutcome)
         refusePending()
-        for waiter in services.intake.responder.unconfirmed.refuseAll(of: group) {
-            raft.respondNotLeader(waiter)
-        }
+        raft.refuseAllReads()
         raft.backlog.removeAll()
         abandonLeaderWork()
         legacy.pushed?.end()

@@ -89,9 +89,7 @@ final class ListServer {
 
     /// Serves a page of shards that are still being copied here, once all their former owners have sent records for it.
     func finish(_ page: ShardCopies.Page) {
-        guard raft.core.canServeReads(at: context.now) else {
-            return raft.respondNotLeader(page.waiter)
-        }
+        guard raft.core.canRead else { return raft.respondNotLeader(page.waiter) }
         var overlays: [Bytes: ShardRecords] = [:]
         // A shard whose copy is finished keeps no tombstones: only its own records count then.
         for part in page.parts where store.state.shards[part.request.shard]?.isImporting == true {
@@ -206,8 +204,8 @@ final class ListServer {
         return ReadTime(floor: store.state.floor, clock: arrival)
     }
 
-    /// Runs `read` on the disk's list thread, and then responds with its page. `view` was taken under the lease, so the
-    /// page is valid even if the leadership ends meanwhile.
+    /// Runs `read` on the disk's list thread, and then responds with its page. The waiter's confirmation covers
+    /// `view`, so the page is valid even if the leadership ends meanwhile.
     private func runOffLoop(
         _ view: any EngineSnapshot, _ parts: [OwnedShard], _ list: Bytes, _ waiter: Waiter,
         read: @escaping @Sendable () throws(DatabaseError) -> (ListMerge.Outcome, [SegmentScan])
@@ -278,7 +276,7 @@ final class ListServer {
         if !writes.requests.willWrite(hash) {
             try writes.logExpiry(of: routedKey, hash, in: owned)
         }
-        listsToRepeat.append((list, responder.unconfirmed.withdraw(waiter)))
+        listsToRepeat.append((list, waiter))
     }
 
     /// Retries the lists that waited for an expiry. Call after each applied batch.

@@ -41,6 +41,8 @@ final class RaftDriver {
     private var nextMembershipToken: UInt64 = 1
     /// After an append was dropped for lack of capacity, all appends are dropped until this time.
     private var silentUntil = Instant.origin
+    /// The confirmation that this turn's reads share, until it is passed to the core.
+    @exclusivity(unchecked) private var openConfirmation: UInt32?
 
     init(
         _ store: ReplicaStore, on disk: Disk, restored: RestoredState, _ context: NodeContext,
@@ -105,11 +107,10 @@ final class RaftDriver {
         effects.removeAll()
 
         if isRefused { onRefusal() }
-        for (token, _) in ready { responder.majorityConfirmed(UInt32(truncatingIfNeeded: token)) }
-        for (token, _) in refused {
-            let waiter = responder.unconfirmed.refuse(UInt32(truncatingIfNeeded: token))
-            if let waiter { respondNotLeader(waiter) }
-        }
+        // A confirmation from a later term would prove nothing about the values that were read in this one.
+        if remaining.1, let number = openConfirmation.take() { refuseReads(number) }
+        for (token, _) in ready { responder.confirm(UInt32(truncatingIfNeeded: token)) }
+        for (token, _) in refused { refuseReads(UInt32(truncatingIfNeeded: token)) }
         for (token, error) in membershipOutcomes {
             guard let waiter = membershipWaiters.removeValue(forKey: token) else { continue }
             controllers.finish(waiter, error: error)
@@ -142,6 +143,36 @@ final class RaftDriver {
 
     /// Queues the replica for the next turn, because this one has no time left for it.
     func postpone() { turns.postpone(store.group) }
+
+    // MARK: Reads
+
+    /// Returns `waiter` such that its response is sent only once a majority has confirmed, after this call, that this
+    /// replica leads. Precondition: `core.canRead`.
+    @inline(__always)
+    func confirming(_ waiter: Waiter) -> Waiter {
+        guard waiter.slot >= 0 else { return waiter }
+        if openConfirmation == nil {
+            openConfirmation = responder.unconfirmed.open(for: store.group)
+            markDirty()
+        }
+        var waiter = waiter
+        waiter.confirmation = openConfirmation ?? 0
+        return waiter
+    }
+
+    /// Returns the event that asks for the confirmation of this turn's reads, if there are any. It must precede the
+    /// proposal of this turn's writes, so that their commit confirms the reads too.
+    func takeReadEvent() -> Event? { openConfirmation.take().map { .read(token: UInt64($0)) } }
+
+    /// Refuses all reads that wait for a confirmation, because the replica has stopped.
+    func refuseAllReads() {
+        openConfirmation = nil
+        for number in responder.unconfirmed.pendingNumbers(of: store.group) { refuseReads(number) }
+    }
+
+    private func refuseReads(_ number: UInt32) {
+        responder.refuse(number, isLeader ? LeaderHint(term: .none, node: .none) : leaderHint)
+    }
 
     // MARK: Incoming messages
 

@@ -265,7 +265,7 @@ final class RecordReader {
 
     private func mayAwaitConversion(_ owned: OwnedShard) throws(DatabaseError) -> Bool {
         let shard = owned.shard
-        guard !raft.core.canServeReads(at: context.now),
+        guard !raft.core.holdsLease(at: context.now),
             conversions.mayInclude(
                 shard.id, range: shard.range,
                 isConvertedHash: context.cluster.map.tables[shard.table]?.isConvertedHash,

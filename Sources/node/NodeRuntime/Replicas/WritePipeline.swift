@@ -474,20 +474,16 @@ final class WritePipeline {
     }
 
     /// Responds to `ACKS LEADER` writes that are durable on this leader. Does nothing while the leader has no lease,
-    /// since a successor may lack the writes, or while reads await confirmation by a majority, since those reads may
-    /// precede the writes.
+    /// since a successor may lack the writes. Writes that follow an unconfirmed read wait for it.
     func respondAlone() {
         guard requests.hasAlone else { return }
         let now = context.now
-        guard !raft.isFailed, raft.core.canServeReads(at: now),
-            !responder.unconfirmed.hasRead(of: store.group)
-        else {
-            return
-        }
+        guard !raft.isFailed, raft.core.holdsLease(at: now) else { return }
+        var stored = raft.core.stored
+        stored.index = min(stored.index, raft.core.lastEntryBeforeReads ?? stored.index)
         let responses = requests.takeAlone(
-            through: raft.core.stored, committed: raft.core.commit,
-            lagMax: context.limits.tuning.leaseDuration, at: now
-        )
+            through: stored, committed: raft.core.commit,
+            lagMax: context.limits.tuning.leaseDuration, at: now)
         for (waiter, sequencer) in responses {
             responder.reply(waiter, flags: .byLeader, sequencer: sequencer)
         }

@@ -194,7 +194,7 @@ public final class SimulatedNode {
         guard let replica = server?.replicas[group], replica.isLeader, !replica.isFailed else {
             return nil
         }
-        return replica.core.canServeReads(at: process.inspect { replica.context.now })
+        return replica.core.holdsLease(at: process.inspect { replica.context.now })
             ? replica : nil
     }
 

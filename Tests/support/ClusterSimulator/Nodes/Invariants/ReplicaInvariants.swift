@@ -90,7 +90,7 @@ public final class ReplicaInvariants {
     func didStep(_ replica: GroupReplica, isNewLeader: Bool) {
         check(.replication, replica) { (history) throws(Violation) in
             try history.checkStep(of: replica, isNewLeader: isNewLeader)
-            guard replica.isLeader, replica.core.canServeReads(at: replica.context.now) else {
+            guard replica.isLeader, replica.core.holdsLease(at: replica.context.now) else {
                 return
             }
             for node in registered {
