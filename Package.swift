@@ -211,6 +211,9 @@ package.targets += [
     part(
         "replication/ReplicatedLog",
         ["KVBase", "Threads", "Checksum", "StorageAPI", "ReplicationCore"]),
+    shell(
+        "replication/WitnessStore",
+        ["KVBase", "Threads", "Checksum", "ReplicationCore", "ReplicatedLog", "EventLoop"]),
 ]
 
 // The Redis protocol and the meaning of its commands, for routers and nodes.
@@ -290,7 +293,7 @@ package.targets += [
             "LSMEngine", "BTreeEngine", "WireProtocol", "EventLoop", "RPC", "Metrics", "Daemon",
             "AdminHTTP", "Configuration", "SystemdSupport", "SecurityCore", "Trust", "BackupCore",
             "ObjectStore", "DataBackup", "TelemetryCore", "CollectionCore", "LeaderCommands",
-            "LuaScripts", "Cryptography", "RESP",
+            "LuaScripts", "Cryptography", "RESP", "WitnessStore",
         ]),
     program("node/kvnode", ["NodeRuntime"]),
 ]
@@ -360,7 +363,7 @@ package.targets += [
             "Metrics", "Daemon", "Trust", "AdminHTTP", "Configuration", "SystemdSupport",
             "FleetCore", "OperatorClient", "CConsole", "BalanceCore", "AdminAPI", "RecordFiles",
             "ValueCore", "TelemetryCore", "HealthCore", "RestoreCore", "ClusterReports",
-            "CollectionCore", "LoadHistory", "TextDecoding",
+            "CollectionCore", "LoadHistory", "TextDecoding", "WitnessStore",
         ]),
     program("controller/kvcontrollerd", ["ControllerRuntime"]),
 ]

@@ -58,8 +58,6 @@ extension FormatVersion {
     /// The first format version in which scans that count keys go in the order of routed keys, which lets a node skip
     /// unchanged data.
     @inlinable public static var incrementalCounts: Self { .sixth }
-    /// The first format version in which a quorum table's replicas detect that they have lost acknowledged writes.
-    @inlinable public static var quorumRollbackDetection: Self { .sixth }
     /// The first format version in which node heartbeats report request costs, health measurements and the tables that
     /// serve transactions.
     @inlinable public static var loadReports: Self { .sixth }
@@ -152,7 +150,7 @@ extension FormatVersion {
     @inlinable public static var consumerActivity: Self { .eighth }
     /// The first format version in which scan cursors have at most 14 digits.
     @inlinable public static var shortCursors: Self { .eighth }
-    /// The first format version in which the retry of a blocked `XREAD` marks its IDs.
+    /// The first format version in which routers mark the retry of a blocked command.
     @inlinable public static var markedReads: Self { .eighth }
     /// The first format version in which routers report lost messages of committed writes to the pub/sub hub.
     @inlinable public static var lossReports: Self { .eighth }

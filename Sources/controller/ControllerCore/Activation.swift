@@ -26,7 +26,8 @@ struct Activation: Sendable {
     /// Starts the transaction that stores the next term and makes this controller the active one; in an empty store, it
     /// also creates the cluster. If another controller holds the lease, it emits `.standBy` instead.
     mutating func takeOver(
-        _ authority: inout SecurityAuthority, _ cluster: inout ClusterRecords,
+        _ authority: inout SecurityAuthority, _ check: inout MetadataCheck,
+        _ cluster: inout ClusterRecords,
         _ outbox: inout Outbox
     ) {
         precondition(!hasStarted, "internal error: the controller was activated twice")
@@ -43,6 +44,7 @@ struct Activation: Sendable {
         transaction.changes = cluster.formatUpgrade.changes(
             to: taken, version: cluster.settings.version)
         cluster.formatUpgrade = taken
+        transaction.changes += check.begin(term: outbox.term, cluster)
         transaction.comparisons = [
             .init(key: StoreKey.term, modRevision: outbox.termRevision),
             .init(

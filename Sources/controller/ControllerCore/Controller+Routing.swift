@@ -106,6 +106,7 @@ extension Controller {
     mutating func resume(_ continuation: Outbox.Continuation) {
         switch continuation {
         case .takenOver: activation.tookOver(&records, &outbox)
+        case .metadataConfirmed: metadataCheck.didStoreConfirmation()
         case .admission(let admission):
             registry.admitted(admission, &authority, &grayFailures, &records, &outbox)
         case .groupsFormed(let groups): GroupBuilder.formed(groups, &records, &outbox)

@@ -16,6 +16,7 @@ public struct Controller: Sendable {
     var outbox: Outbox
 
     var activation: Activation
+    var metadataCheck: MetadataCheck
     var registry: NodeRegistry
     var liveness = LivenessMonitor()
     var grayFailures = GrayFailureDetector()
@@ -50,6 +51,7 @@ public struct Controller: Sendable {
         outbox = Outbox(durable, revision: snapshot.revision)
         activation = Activation(
             durable, lease: lease, newCluster: newCluster, ignoredSettings: ignored)
+        metadataCheck = MetadataCheck(durable, revision: snapshot.revision)
         registry = NodeRegistry(durable)
         maintenance = MaintenanceWindows(durable)
         authority = SecurityAuthority(durable, own: newCluster.security)
@@ -78,13 +80,12 @@ public struct Controller: Sendable {
 
     private mutating func route(_ event: ControllerEvent) {
         switch event {
-        case .start: activation.takeOver(&authority, &records, &outbox)
+        case .start: activation.takeOver(&authority, &metadataCheck, &records, &outbox)
         case .tick: if outbox.isActive { tick() }
         case .stored(let ticket, let number): resume(outbox.stored(ticket, at: number))
         case .storeFailed(_, let error): resign(error)
         case .leaseLost: resign(DatabaseError(.fenced, "the active controller's lease has expired"))
-        case .register(let connection, let registration):
-            registry.register(connection, registration, &grayFailures, &records, &outbox)
+        case .register(let connection, let registration): register(registration, on: connection)
         case .heartbeat(let connection, let heartbeat): route(heartbeat, on: connection)
         case .outcomes(let connection, let outcomes): route(outcomes, on: connection)
         case .unreachable(let connection, let node):
@@ -93,6 +94,9 @@ public struct Controller: Sendable {
         case .nodeStops(let connection): liveness.recordShutdown(on: connection, &records, &outbox)
         case .connectionClosed(let connection):
             liveness.connectionClosed(connection, &records, &outbox)
+        case .tableRequest(let request, let body, let user)
+        where outbox.isActive && metadataCheck.isUnconfirmed:
+            metadataCheck.postpone(request, body, of: user, records)
         case .tableRequest(let request, let body, let user):
             TableCatalog.handle(request, body, of: user, &flushes, &records, &outbox)
         case .operationRequest(let request, let body): handle(request, body)
@@ -128,7 +132,25 @@ public struct Controller: Sendable {
         }
     }
 
-    // MARK: Heartbeats
+    // MARK: Nodes
+
+    /// The version of the metadata that nodes should remember, or `.unknown` while there is none to announce.
+    public var announcedVersion: MetadataVersion { metadataCheck.announcedVersion(records, outbox) }
+
+    private mutating func register(_ registration: NodeRegistration, on connection: ConnectionID) {
+        if let error = metadataCheck.rollback(revealedBy: registration, records, outbox) {
+            outbox.emit(.halt(error))
+            return resign(error)
+        }
+        // A new node waits only briefly for its ID, since it may be all that is left to recover with.
+        if registration.node == .none, outbox.isActive, metadataCheck.isUnconfirmed,
+            records.now - records.activeSince < records.settings.takeOverGrace
+        {
+            let error = DatabaseError(.unavailable, "the metadata is being confirmed; retry")
+            return outbox.emit(.reject(connection, error))
+        }
+        registry.register(connection, registration, &grayFailures, &records, &outbox)
+    }
 
     private mutating func route(_ heartbeat: NodeHeartbeat, on connection: ConnectionID) {
         guard let before = liveness.accept(heartbeat, on: connection, &records, &outbox) else {
@@ -192,6 +214,10 @@ public struct Controller: Sendable {
     /// Finishes handling an event: advances the table creations, table drops and operations that the event has marked
     /// as ready to continue, and flushes the outbox.
     private mutating func endStep() {
+        for request in metadataCheck.advance(records, &outbox) {
+            TableCatalog.handle(
+                request.id, request.body, of: request.user, &flushes, &records, &outbox)
+        }
         for table in records.tables.takeWoken() {
             TableProcedureRunner.advance(table, &records, &outbox)
         }
@@ -214,7 +240,7 @@ public struct Controller: Sendable {
             operation.requests + operation.cancellations + operation.pauses.map(\.request)
         }
         flushes.abandon(.notActive, &outbox)
-        outbox.resign(failing: waiters.map(\.request), requests)
+        outbox.resign(failing: waiters.map(\.request) + metadataCheck.abandon(), requests)
         for request in authority.requests {
             outbox.emit(.securityResponse(request, .failure(.notActive)))
         }

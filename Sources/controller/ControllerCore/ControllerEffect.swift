@@ -14,6 +14,9 @@ public enum ControllerEffect: Hashable, Sendable {
     case standBy(holder: String)
     /// This controller must stop being active and start over.
     case resign(DatabaseError)
+    /// The metadata is older than what the nodes have seen, so this process must never take over again. A `resign`
+    /// follows.
+    case halt(DatabaseError)
     /// Accepts the registration of the node on this connection.
     case admit(ConnectionID, NodeAdmission)
     /// Sends this error on the connection and closes it.

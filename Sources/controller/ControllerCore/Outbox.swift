@@ -12,6 +12,7 @@ struct Outbox: Sendable {
     /// What to do once a transaction is durable.
     enum Continuation: Sendable {
         case takenOver
+        case metadataConfirmed
         case admission(Admission)
         case groupsFormed([GroupRecord])
         case groupChanged(GroupRecord)
@@ -51,7 +52,7 @@ struct Outbox: Sendable {
             case .takenOver, .admission, .groupsFormed, .groupChanged, .dissolved, .numbered,
                 .hintReplicas:
                 nil
-            case .nominated, .table, .operation, .security, .nothing: nil
+            case .nominated, .table, .operation, .security, .metadataConfirmed, .nothing: nil
             }
         }
     }

@@ -13,6 +13,7 @@ import ShardCore
 import SystemdSupport
 import Trust
 import WireProtocol
+import WitnessStore
 
 /// Builds the parts of a controller daemon and connects them. It routes the core's effects to them, runs their timers,
 /// and tells them when this controller becomes active or a standby.
@@ -41,6 +42,7 @@ final class ControllerServer: LoopService {
     private let maps: MapFeed
     private let quotas: QuotaFeed
     private let clocks: ClockMonitor
+    private let witness: ControllerWitness
     private let security: SecurityMonitor
     private let logins: LoginService
     private let audit: AuditLog
@@ -135,6 +137,10 @@ final class ControllerServer: LoopService {
         clocks = ClockMonitor(
             core: core, sessions: sessions, peers: peers, offset: metrics.clockOffset)
 
+        witness = ControllerWitness(
+            directory: settings.dataDirectory, core: core, sessions: sessions,
+            metadataRaft: peers.metadataRaft, log: log)
+
         // Security.
         let dials = DialThrottle()
         let rootSecret = RootSecretExchange(
@@ -210,7 +216,7 @@ final class ControllerServer: LoopService {
             core: core, sessions: sessions, metadataRaft: peers.metadataRaft, maps: maps,
             quotas: quotas, requests: requests, admin: admin, certificates: certificates,
             security: security, health: health, splitChecks: splitChecks,
-            keyReads: dataBackup?.keyReads)
+            witness: witness, keyReads: dataBackup?.keyReads)
 
         endTurn = { [unowned self] in
             audit.flush()
@@ -240,9 +246,11 @@ final class ControllerServer: LoopService {
         log.notice("listens", [LogField("address", listener.localAddress)])
         keyring.start { [unowned self] in certificateIssuers }
         try core.backend.start()
+        witness.start()
         console.start()
         every(Self.tickInterval) { $0.tick() }
         every(Self.housekeepingInterval) { $0.housekeep() }
+        every(WitnessFile.saveInterval) { $0.witness.save() }
         every(ScrapeTargetFinder.interval) { $0.publishTargets() }
         every(HealthReporter.findingsInterval) { $0.health.logFindings(alerts: $0.pages.alerts) }
         every(HealthReporter.interval) { $0.health.refresh() }
@@ -292,6 +300,7 @@ final class ControllerServer: LoopService {
         election.close()
         logins.close()
         maps.close()
+        witness.close()
         whatIf.close()
         heat.close()
         etcdCertificates?.close()
@@ -308,6 +317,7 @@ final class ControllerServer: LoopService {
             election.resigned(
                 DatabaseError(.fenced, "\(holder) holds the active controller's lease"))
         case .resign(let error): election.resigned(error)
+        case .halt(let error): election.halt(error)
         case .admit(let connection, let admission):
             sessions[connection]?.connection.send(.registered) { admission.encode(into: &$0) }
         case .reject(let connection, let error): sessions[connection]?.connection.close(error)
@@ -377,6 +387,7 @@ final class ControllerServer: LoopService {
         let started = core.loop.now
         migrations.restartIfMoved()
         core.step(.tick)
+        witness.announce()
         metrics.tickDuration.observe(core.loop.now - started)
         metrics.lastTick.set(Int64(EventLoop.wallClockNanoseconds() / 1_000_000_000))
     }

@@ -12,6 +12,7 @@ public enum FindingCode: String, CaseIterable, Sendable {
     case connectionLimit = "RK086"
     case memoryPressure = "RK087"
     case networkUnreliable = "RK029"
+    case nodeCloned = "RK016"
     case nodeUnreachable = "RK026"
     case nodeDown = "RK020"
     case diskFault = "RK021"

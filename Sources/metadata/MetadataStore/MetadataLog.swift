@@ -10,6 +10,7 @@ import Threads
 public protocol MetadataLog: AnyObject {
     var onDurable: @Sendable (Result<UInt64, DatabaseError>) -> Void { get set }
     var hasStaged: Bool { get }
+    var mark: LogMark { get }
     var writeLatency: LogWriteLatency { get }
 
     func stage(group: GroupID, replica: ReplicaID, persist: Persist)

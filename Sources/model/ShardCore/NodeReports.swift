@@ -23,6 +23,8 @@ public struct NodeRegistration: Hashable, Sendable {
     public var formatVersions = FormatVersionRange.first
     /// Where the node connected from. It is not sent, but filled in by the receiving controller.
     public var origin: Origin?
+    /// The newest metadata that the node has heard of. It comes from the node's `WitnessStatement`.
+    public var seenMetadata = MetadataVersion.unknown
 
     /// The machine of a node, as a controller sees it on the node's connection.
     public struct Origin: Hashable, Sendable {
@@ -85,33 +87,23 @@ public struct NodeAdmission: Hashable, Sendable {
     public var node: NodeID
     public var cluster: UInt64
     public var controllerTerm: Term
-    public var reminders: [LogReminder]
 
-    public init(node: NodeID, cluster: UInt64, controllerTerm: Term, reminders: [LogReminder] = [])
-    {
+    public init(node: NodeID, cluster: UInt64, controllerTerm: Term) {
         self.node = node
         self.cluster = cluster
         self.controllerTerm = controllerTerm
-        self.reminders = reminders
     }
 
     public func encode(into writer: inout ByteWriter) {
         writer.write(node)
         writer.write(cluster)
         writer.write(controllerTerm)
-        // Older nodes do not read on.
-        guard !reminders.isEmpty else { return }
-        writer.write(list: reminders)
     }
 
     public init(from reader: inout ByteReader) throws(DatabaseError) {
         node = try reader.read()
         cluster = try reader.readUInt64()
         controllerTerm = try reader.read()
-        reminders =
-            reader.isAtEnd
-            ? []
-            : try reader.readList(of: LogReminder.self, elementBytesMin: LogReminder.byteCount)
     }
 }
 
@@ -239,6 +231,10 @@ public struct ReplicaReport: Hashable, Sendable {
     public var members: [MemberReport]
     /// The error message with which the replica stopped. Empty if it has not stopped, or if its disk failed.
     public var failure = ""
+    /// Whether the replica has stopped because it holds committed entries that its group lacks. It is sent in place of
+    /// the state `failed`, and only from format version 8 on.
+    public var hasDiverged = false
+    fileprivate static let divergedState: UInt8 = 4
     /// The needed and available disk space while the replica needs a snapshot that does not fit on its disk; otherwise
     /// nil. Sent only from format version 6 on, because older controllers would misread the heartbeat as having a
     /// backup report.
@@ -422,7 +418,7 @@ public struct NodeHeartbeat: Hashable, Sendable {
             writer.write(replica.group)
             writer.write(replica.replica)
             writer.write(replica.role.rawValue)
-            writer.write(replica.state.rawValue)
+            writer.write(replica.hasDiverged ? ReplicaReport.divergedState : replica.state.rawValue)
             writer.write(replica.term)
             writer.write(replica.lastTerm)
             writer.write(replica.lastIndex)
@@ -513,13 +509,20 @@ public struct NodeHeartbeat: Hashable, Sendable {
                 engineDelay: Nanoseconds(try reader.readUInt64()))
         }
         replicas = try reader.readList(elementBytesMin: 59) { (reader) throws(DatabaseError) in
+            let (group, id): (GroupID, ReplicaID) = (try reader.read(), try reader.read())
+            let role: ReplicaReport.Role = try reader.readEnum()
+            let code = try reader.readUInt8()
+            let hasDiverged = code == ReplicaReport.divergedState
+            guard let state = hasDiverged ? .failed : ReplicaReport.State(rawValue: code) else {
+                throw DatabaseError(.malformed, "protocol error: unknown replica state \(code)")
+            }
             var replica = ReplicaReport(
-                group: try reader.read(), replica: try reader.read(), role: try reader.readEnum(),
-                state: try reader.readEnum(), term: try reader.readCount(),
+                group: group, replica: id, role: role, state: state, term: try reader.readCount(),
                 lastTerm: try reader.read(), lastIndex: try reader.readCount(),
                 commit: try reader.read(), applied: try reader.read(), leader: try reader.read(),
                 isServing: try reader.readBool(),
                 members: try reader.readList(of: MemberReport.self, elementBytesMin: 14))
+            replica.hasDiverged = hasDiverged
             guard replica.role == .leaderless else { return replica }
             replica.ranges = try reader.readList(elementBytesMin: 25)
             return replica

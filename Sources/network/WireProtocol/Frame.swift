@@ -1,5 +1,6 @@
 import Checksum
 import KVBase
+import ReplicationCore
 
 /// What a frame carries. Raw values are on the wire: never renumber.
 public enum FrameKind: UInt8, Sendable {
@@ -297,6 +298,12 @@ public struct Hello: Hashable, Sendable {
         self.version = version
         self.formatVersions = formatVersions
         self.supportsTelemetry = supportsTelemetry
+    }
+
+    /// The sender as a witness of other daemons' disks. Nil for other roles, and for a release without witnesses.
+    public var witness: Witness.Peer? {
+        guard formatVersions.highest >= FormatVersion.witnesses.rawValue else { return nil }
+        return role == .node ? .node(node) : role == .controller ? .controller(node) : nil
     }
 
     public func append(to writer: inout ByteWriter) {

@@ -30,7 +30,7 @@ final class BatchAppender {
     /// If the segment reuses the file of a former segment, the offset up to which the file holds that old data;
     /// otherwise zero.
     private var staleEnd = 0
-    private var nextBatch: UInt64
+    private(set) var nextBatch: UInt64
     private var parts: [iovec] = []
     private let headerBytes: UnsafeMutableRawBufferPointer
     /// A buffer of zeros.

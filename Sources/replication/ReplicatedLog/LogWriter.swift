@@ -7,6 +7,7 @@
 
 import Glibc
 import KVBase
+import ReplicationCore
 import Threads
 
 /// A buffer of records that the log's owner hands to the writer.
@@ -39,6 +40,7 @@ final class LogWriter: @unchecked Sendable {
     /// The segment and offset at which the last durable batch ends.
     private var durableSegment: UInt64
     private var durableOffset: Int
+    private var mark: LogMark
     private var warning: String?
     private var onDurable: (@Sendable (Result<UInt64, DatabaseError>) -> Void)?
     private var onWritten: (@Sendable (Nanoseconds, Nanoseconds) -> Void)?
@@ -72,6 +74,7 @@ final class LogWriter: @unchecked Sendable {
             nextBatch: nextBatch, segmentBytes: options.segmentBytes)
         durableSegment = segments.number
         durableOffset = segments.end
+        mark = LogMark(log: logID, count: nextBatch - 1)
         batchBytesMax = options.batchBytesMax
         spareFreeBytesMin = options.spareFreeBytesMin
         waitsForSpace = options.waitsForSpace
@@ -131,6 +134,7 @@ final class LogWriter: @unchecked Sendable {
     var hasSpace: Bool { monitor.locked { queue.count < Self.queueLengthMax } }
     var currentFailure: DatabaseError? { monitor.locked { failure } }
     var currentStatistics: LogStatistics { monitor.locked { statistics } }
+    var currentMark: LogMark { monitor.locked { mark } }
     var currentLatency: LogWriteLatency { monitor.locked { writeLatency } }
     func takeWarning() -> String? { monitor.locked { exchange(&warning, with: nil) } }
     var scrub: LogScrub {
@@ -319,6 +323,7 @@ final class LogWriter: @unchecked Sendable {
         monitor.locked {
             durableSegment = appender.segment
             durableOffset = appender.offset
+            mark.count = appender.nextBatch - 1
             writeLatency.endsWithProbe = false
             statistics.batches += 1
             statistics.submissions += UInt64(batch.count)

@@ -256,6 +256,7 @@ public final class ReplicatedLog {
 
     public var failure: DatabaseError? { writer.currentFailure }
     public var statistics: LogStatistics { writer.currentStatistics }
+    public var mark: LogMark { writer.currentMark }
     public var writeLatency: LogWriteLatency { writer.currentLatency }
 
     /// Returns and clears a pending warning for operators, that recovery discarded a batch or that log files were

@@ -67,6 +67,9 @@ public struct Effects: Sendable {
     public var snapshotsNeeded: [ReplicaID] = []
     /// File operations for compacted entries that lagging members need. Empty unless `Event.spill` enabled them.
     public var spills: [SpillTask] = []
+    /// Whether a leader has sent entries that contradict committed ones, which the replica has refused. It holds writes
+    /// that its group lacks, so the runtime must stop it and keep its data.
+    public var hasDiverged = false
     /// Whether the role, the term or the known leader changed.
     public var roleChanged = false
     /// The reasons for which this replica gained or lost leadership in this step, in order.
@@ -79,7 +82,7 @@ public struct Effects: Sendable {
     @inlinable public var hasOutcomes: Bool {
         proposalsRefused || roleChanged || !readsReady.isEmpty || !readsRefused.isEmpty
             || !membershipOutcomes.isEmpty || !snapshotsNeeded.isEmpty || !leadershipChanges.isEmpty
-            || !spills.isEmpty
+            || !spills.isEmpty || hasDiverged
     }
 
     public mutating func removeAll() {
@@ -96,7 +99,7 @@ public struct Effects: Sendable {
         membershipOutcomes.removeAll(keepingCapacity: true)
         snapshotsNeeded.removeAll(keepingCapacity: true)
         spills.removeAll()
-        roleChanged = false
+        (roleChanged, hasDiverged) = (false, false)
         leadershipChanges.removeAll(keepingCapacity: true)
     }
 }

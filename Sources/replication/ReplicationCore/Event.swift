@@ -22,11 +22,15 @@ public enum Event: Sendable {
     /// whole group. The replica campaigns in the term after the given one.
     case reform([Member], Term)
     /// The restarted process begins to receive messages. Its disk may be an older copy, so the replica stays out of
-    /// elections until `reminded` arrives or a timeout passes.
+    /// elections until `witnessed` arrives or a timeout passes.
     case restarted
-    /// A controller has admitted the node after a restart, and reports a committed entry that this replica is known to
-    /// have had. The position is the initial one if the controller knows of none.
-    case reminded(of: LogPosition)
+    /// The controllers have had their chance to reveal a rollback of the restarted replica's disk.
+    case witnessed
+    /// The replica's disk was reverted to an older copy, so it may lack entries and votes that others count on. It
+    /// stays out of elections until a leader has brought it up to date.
+    case rolledBack
+    /// An earlier process of this replica knew this entry to be committed.
+    case wasCommitted(LogPosition)
     /// The runtime finds this replica unfit to lead, as when its disk hangs. A leader steps down at
     /// once, without a successor; other roles ignore the event.
     case stepDown

@@ -172,8 +172,8 @@ extension Replica {
     mutating func receive(
         _ request: VoteRequest, from: ReplicaID, now: Instant, into effects: inout Effects
     ) {
-        // Ignore the request until the controller has confirmed this replica's log. The candidate asks again.
-        guard now >= reminderDue else { return }
+        // Ignore the request while this replica's log may be older than it was. The candidate asks again.
+        guard now >= witnessDue, !abstains else { return }
         let left = promiseLeft(against: from, leaseReleased: request.leaseReleased, now: now)
         let isUpToDate = request.last.isUpToDate(with: electionFloor)
         if request.isPreVote {

@@ -14,6 +14,14 @@ extension Replica {
             return
         }
         guard isWellFormed(entries, after: previous, term: term) else { return }
+        guard !contradictsCommit(previous),
+            !entries.contains(where: {
+                contradictsCommit(LogPosition(index: $0.index, term: $0.term))
+            })
+        else {
+            effects.hasDiverged = true
+            return
+        }
         if previous.index > log.compacted.index, log.term(at: previous.index) != previous.term {
             let hint = log.lastPosition(atMost: previous.index, term: previous.term)
             let refusal = Message.appendResponse(
@@ -29,9 +37,8 @@ extension Replica {
             to: from)
     }
 
-    /// Appends the entries that the log lacks, and replaces conflicting ones. Returns false if they
-    /// conflict with a committed entry or a membership does not decode; the whole message must then
-    /// be ignored.
+    /// Appends the entries that the log lacks, and replaces conflicting ones. Returns false if a membership does not
+    /// decode; the whole message must then be ignored.
     private mutating func appendFromLeader(_ entries: [LogEntry]) -> Bool {
         var index = 0
         while index < entries.count, entries[index].index <= log.lastIndex {
@@ -41,7 +48,6 @@ extension Replica {
         }
         guard index < entries.count else { return true }
         let first = entries[index].index
-        guard first > commit else { return false }
         var newMemberships: [(index: LogIndex, membership: Membership)] = []
         for entry in entries[index...] where entry.kind == .membership {
             guard let membership = try? Membership.decode(entry.payload) else { return false }

@@ -26,26 +26,45 @@ extension Replica {
         durability.reset(to: LogPosition())
         memberships.reset(index: .none, membership: membership)
         (commit, applied, delivered, matched) = (.none, .none, .none, .none)
+        formerCommit = .none
         stateAge = StateAge(seed: jitter.next(), now: now)
     }
 
-    /// Keeps the restarted replica out of elections until the controller confirms its log position (`Event.reminded`),
-    /// or for at most `fallbackElectionTimeout`.
-    mutating func awaitReminder(now: Instant) {
-        reminderDue = now + tuning.fallbackElectionTimeout
+    /// Keeps the restarted replica out of elections until `Event.witnessed`, or for at most `fallbackElectionTimeout`.
+    mutating func awaitWitnesses(now: Instant) {
+        witnessDue = now + tuning.fallbackElectionTimeout
         resetFallback(now)
     }
 
-    /// Handles `held`, a committed position that the controller knows this replica to have had, since a disk cannot
-    /// itself reveal that it is an old copy. If the log ends before `held`, the replica does not campaign, and votes
-    /// only for candidates that have reached `held`, which excludes no legitimate leader.
-    mutating func remind(of held: LogPosition, now: Instant, into effects: inout Effects) {
-        reminderDue = .origin
-        guard !electionFloor.isUpToDate(with: held) else { return }
-        owed = held
-        nomination = nil
-        // In its old term it would follow a leader that it has helped to depose.
-        becomeFollower(
-            term: max(term, held.term), leader: .none, because: .unfit, now: now, into: &effects)
+    /// Whether the replica's disk was rolled back, and it has yet to apply all writes that were acknowledged until it
+    /// learned that.
+    public var isRolledBack: Bool { rolledBackAt != nil }
+
+    /// Whether a rollback keeps the replica out of elections. It cannot know what it has lost, so no vote of it is
+    /// safe. Of two voters, the other one has every committed entry, and is needed for each election anyway.
+    var abstains: Bool {
+        guard isRolledBack else { return false }
+        return max(memberships.current.voters.count, memberships.current.outgoing.count) > 2
+    }
+
+    mutating func didRollBack(now: Instant, into effects: inout Effects) {
+        (rolledBackAt, nomination) = (now, nil)
+        guard abstains else { return }
+        let known = leader == id ? ReplicaID.none : leader
+        becomeFollower(term: term, leader: known, because: .unfit, now: now, into: &effects)
+    }
+
+    /// The last entry that this replica or an earlier process of it has known to be committed.
+    public var lastCommitted: LogPosition {
+        let index = max(commit, formerCommit)
+        return LogPosition(index: index, term: log.term(at: index) ?? .none)
+    }
+
+    /// Whether a leader's entry at `position` contradicts a committed one. Only a leader that was elected with the help
+    /// of an undetected rollback has such an entry.
+    func contradictsCommit(_ position: LogPosition) -> Bool {
+        guard position.index <= max(commit, formerCommit), let own = log.term(at: position.index)
+        else { return false }
+        return own != position.term
     }
 }

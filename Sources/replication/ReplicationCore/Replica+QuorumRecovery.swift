@@ -15,6 +15,7 @@ extension Replica {
         guard term > hardState.term, role != .leader, now >= promiseUntil,
             voters.contains(where: { $0.replica == id })
         else { return }
+        rolledBackAt = nil
         becomeFollower(term: term, leader: .none, now: now, into: &effects)
         let next = Membership(voters: voters)
         let index = appendOwn(kind: .membership, payload: next.encoded())

@@ -36,11 +36,14 @@ public struct Replica: Sendable {
     var jitter: SeededRandom
     var durability: Durability
     public internal(set) var retention = Retention()
-    /// The last position of a log that this replica lost, or nil; see `RestoredState.owed`. The controller may raise it
-    /// (`Event.reminded`), in which case the runtime stores it.
+    /// The last position of a log that this replica lost, or nil; see `RestoredState.owed`.
     public internal(set) var owed: LogPosition?
-    /// The replica stays out of elections until this time, unless `Event.reminded` arrives first.
-    var reminderDue = Instant.origin
+    /// The replica stays out of elections until this time, unless `Event.witnessed` arrives first.
+    var witnessDue = Instant.origin
+    /// When the replica learned that its disk was rolled back; nil if it was not, or has caught up since.
+    var rolledBackAt: Instant?
+    /// The commit index that an earlier process had reached, as far as that is known.
+    var formerCommit = LogIndex.none
 
     // Follower: promises and timers.
     /// The index up to which this replica's log is known to match the current leader's log.
@@ -165,9 +168,13 @@ public struct Replica: Sendable {
         case .reform(let voters, let term):
             reform(voters, term: term, now: now, into: &effects)
         case .restarted:
-            awaitReminder(now: now)
-        case .reminded(let held):
-            remind(of: held, now: now, into: &effects)
+            awaitWitnesses(now: now)
+        case .witnessed:
+            witnessDue = .origin
+        case .rolledBack:
+            didRollBack(now: now, into: &effects)
+        case .wasCommitted(let position):
+            if log.term(at: position.index) == position.term { formerCommit = position.index }
         case .stepDown:
             guard role == .leader else { break }
             becomeFollower(
@@ -200,6 +207,7 @@ public struct Replica: Sendable {
         case .spill(let event):
             handle(event, now: now, into: &effects)
         }
+        if let since = rolledBackAt, stateAge.provenAt > since { rolledBackAt = nil }
         updateRole(now: now, into: &effects)
         flush(into: &effects)
         deadline = nextDeadline
@@ -304,7 +312,9 @@ public struct Replica: Sendable {
     }
 
     /// Whether this replica may stand for election: it is a voter, and has lost no entries.
-    var isElectable: Bool { memberships.isVoter(id, sinceCommit: commit) && !hasLostEntries }
+    var isElectable: Bool {
+        memberships.isVoter(id, sinceCommit: commit) && !hasLostEntries && !abstains
+    }
 
     /// Switches between follower and learner after memberships changed or were committed.
     mutating func updateRole(now: Instant, into effects: inout Effects) {
@@ -330,7 +340,7 @@ public struct Replica: Sendable {
             // A pre-vote guards the earlier election; the controller usually still comes first.
             let base = tuning.fallbackElectionTimeout.count
             let earlier = now + tuning.leaseDuration + Nanoseconds(jitter.below(max(1, base)))
-            fallbackDeadline = min(fallbackDeadline, max(earlier, reminderDue))
+            fallbackDeadline = min(fallbackDeadline, max(earlier, witnessDue))
         }
     }
 }

@@ -431,7 +431,7 @@ final class ClusterSimulation {
         case .formatVersions: for index in nodes.indices { sendFormatVersions(index) }
         case .security(let state): hear(state)
         case .securityResponse(let request, let result): hear(result, to: request)
-        case .heat: break
+        case .heat, .halt: break
         case .decided(let text): trace(text)
         case .admit(let connection, _), .reject(let connection, _), .send(let connection, _):
             guard let index = shells.firstIndex(where: { $0.connection == connection }) else {

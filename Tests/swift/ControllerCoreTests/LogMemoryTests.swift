@@ -21,32 +21,22 @@ import Testing
             })
     }
 
-    private func held(after reports: ReplicaReport...) -> [UInt64?] {
+    private func committed(after reports: ReplicaReport...) -> UInt64 {
         var memory = LogMemory()
         for report in reports { memory.observe(report) }
-        return (1...3).map { memory.reminder(of: ReplicaID($0))?.index.rawValue }
+        return memory.committed.index.rawValue
     }
 
     /// The rest may be replaced, or is not on the leader's own disk yet.
     @Test func onlyWhatTheLeaderAppliedCounts() {
-        #expect(held(after: leader(term: 2, applied: 8, matches: [10, 9, 3])) == [8, 8, nil])
+        #expect(committed(after: leader(term: 2, applied: 8, matches: [10, 9, 3])) == 8)
     }
 
-    @Test func aMatchThatFallsIsNotForgotten() {
-        let before = leader(term: 2, applied: 8, matches: [8, 8, 8])
-        #expect(held(after: before, leader(term: 2, applied: 9, matches: [9, 2, 9])) == [9, 8, 9])
-    }
-
-    /// After a revival logs may be shorter than they were.
+    /// After an unsafe quorum recovery, logs may be shorter than they were.
     @Test func theNewestTermCounts() {
         let old = leader(term: 2, applied: 8, matches: [8, 8, 8])
         let new = leader(term: 1_003, applied: 5, matches: [5, 5])
-        #expect(held(after: old, new) == [5, 5, nil])
-        #expect(held(after: old, new, old) == [5, 5, nil])
-    }
-
-    @Test func oneThatIsAloneIsNotReminded() {
-        let old = leader(term: 2, applied: 8, matches: [8, 8, 8])
-        #expect(held(after: old, leader(term: 1_003, applied: 5, matches: [5])) == [nil, nil, nil])
+        #expect(committed(after: old, new) == 5)
+        #expect(committed(after: old, new, old) == 5)
     }
 }

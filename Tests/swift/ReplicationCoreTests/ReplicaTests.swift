@@ -661,67 +661,75 @@ extension Driven {
 }
 
 /// Of a disk that was put back from an older copy.
-@Suite struct ReminderTests {
-    @Test func whoLacksWhatItHadElectsAsIfItHadIt() {
+@Suite struct RollbackTests {
+    /// Delivers a heartbeat that echoes the replica's clock, as a leader with a lease does.
+    private func prove(_ old: inout Driven, commit: UInt64) {
+        old.now = old.now + .milliseconds(50)
+        let stamp = old.replica.stateAge.stamp(old.now)
+        old.receive(
+            .heartbeat(
+                term: Term(1), commit: LogIndex(commit), sentAt: old.now, round: 0, heard: stamp))
+    }
+
+    @Test func aRolledBackReplicaAbstainsUntilItHasCaughtUp() {
         var old = Driven(upTo: 2)
         #expect(old.wouldVote(for: position(4, 1)) == true)
-        old.step(.reminded(of: position(6, 1)))
-        #expect(old.wouldVote(for: position(5, 1)) == false)
-        #expect(old.wouldVote(for: position(6, 1)) == true)
+        old.step(.rolledBack)
+        #expect(old.wouldVote(for: position(600, 1)) == nil)
         old.step(.nominate(Term(2)))
         #expect(old.replica.role == .learner && old.replica.term == Term(1))
+        prove(&old, commit: 6)
+        #expect(old.replica.isRolledBack)
         old.receive(
             .append(
                 term: Term(1), previous: position(2, 1), entries: entries(3...6, term: 1),
                 commit: LogIndex(6)))
-        #expect(old.replica.role == .follower)
+        old.step(.applied(LogIndex(6)))
+        #expect(old.replica.role == .follower && !old.replica.isRolledBack)
     }
 
-    @Test func whoHasItIsLeftAlone() {
-        var whole = Driven(upTo: 2)
-        whole.step(.reminded(of: position(2, 1)))
-        #expect(whole.replica.owed == nil && whole.replica.leader == ReplicaID(2))
-    }
-
-    @Test func anOldTermIsLeftWithAllThatItHas() {
-        var old = Driven(upTo: 20)
-        old.step(.reminded(of: position(6, 2)))
-        #expect(old.wouldVote(for: position(20, 1)) == false)
-        old.receive(
-            .append(
-                term: Term(1), previous: position(20, 1), entries: entries(21...21, term: 1),
-                commit: .none))
-        #expect(old.replica.lastPosition == position(20, 1), "that leader was deposed")
-    }
-
-    @Test func whoLeadsByThenStepsDown() {
+    @Test func aSoleVoterHasNobodyToWaitFor() {
         var alone = Driven(voters: [1])
         alone.lead()
+        alone.step(.rolledBack)
         #expect(alone.replica.role == .leader)
-        alone.step(.reminded(of: position(6, 1)))
-        #expect(alone.replica.role == .learner)
     }
 
-    @Test func anOperatorMayGiveUpWhatIsOwed() {
+    @Test func anOperatorMayGiveUpWhatWasLost() {
         var old = Driven(upTo: 2)
-        old.step(.reminded(of: position(6, 1)))
+        old.step(.rolledBack)
+        old.now = old.now + .seconds(1)
         old.step(.reform([member(1)], Term(50)))
-        old.step(.reminded(of: position(6, 1)))
-        #expect(old.replica.role == .leader)
+        #expect(old.replica.role == .leader && !old.replica.isRolledBack)
+    }
+
+    @Test(arguments: [false, true])
+    func entriesThatWereCommittedAreNotReplaced(wereCommitted: Bool) {
+        var whole = Driven()
+        whole.receive(
+            .append(
+                term: Term(1), previous: LogPosition(), entries: entries(1...6, term: 1),
+                commit: .none))
+        if wereCommitted { whole.step(.wasCommitted(position(5, 1))) }
+        whole.receive(
+            .append(
+                term: Term(2), previous: position(2, 1), entries: entries(3...3, term: 2),
+                commit: .none))
+        #expect(whole.replica.lastPosition == (wereCommitted ? position(6, 1) : position(3, 2)))
     }
 
     /// However long the recovery took.
-    @Test func electionsWaitForTheReminderButNotForEver() {
-        var reminded = Driven(upTo: 2)
-        reminded.now = reminded.now + .seconds(60)
-        reminded.step(.restarted)
-        let due = reminded.now + Tuning().fallbackElectionTimeout
-        reminded.step(.unreachable(ReplicaID(2)))
-        #expect(reminded.replica.deadline >= due)
-        #expect(reminded.wouldVote(for: position(2, 1)) == nil)
-        var unheard = reminded
-        reminded.step(.reminded(of: LogPosition()))
-        #expect(reminded.wouldVote(for: position(2, 1)) == true)
+    @Test func electionsWaitForTheWitnessesButNotForEver() {
+        var restarted = Driven(upTo: 2)
+        restarted.now = restarted.now + .seconds(60)
+        restarted.step(.restarted)
+        let due = restarted.now + Tuning().fallbackElectionTimeout
+        restarted.step(.unreachable(ReplicaID(2)))
+        #expect(restarted.replica.deadline >= due)
+        #expect(restarted.wouldVote(for: position(2, 1)) == nil)
+        var unheard = restarted
+        restarted.step(.witnessed)
+        #expect(restarted.wouldVote(for: position(2, 1)) == true)
         unheard.now = due
         #expect(unheard.wouldVote(for: position(2, 1)) == true)
     }

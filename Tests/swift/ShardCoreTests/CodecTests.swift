@@ -37,13 +37,8 @@ import Testing
     }
 
     @Test func admissions() throws {
-        let reminder = LogReminder(replica: ReplicaID(3), term: Term(5), index: LogIndex(6))
-        for reminders in [[], [reminder, reminder]] {
-            let admission = NodeAdmission(
-                node: NodeID(1), cluster: 2, controllerTerm: Term(7), reminders: reminders)
-            try roundTrip(
-                admission, { $0.encode(into: &$1) }, ends: [20], NodeAdmission.init(from:))
-        }
+        let admission = NodeAdmission(node: NodeID(1), cluster: 2, controllerTerm: Term(7))
+        try roundTrip(admission, { $0.encode(into: &$1) }, NodeAdmission.init(from:))
     }
 
     @Test func mapUpdates() throws {

@@ -115,7 +115,7 @@ extension ClusterViews {
                 .strandedWrites, .warning,
                 about: [.group(replica.group), subject(replica.node)],
                 text:
-                    "the replica of group \(replica.group) on \(nodeName(replica.node)), excluded by quorum recovery, "
+                    "the replica of group \(replica.group) on \(nodeName(replica.node)), which is no member any more, "
                     + (controller.groups[replica.group]?.record.isRaftGroup == false
                         ? "may have writes that the group lacks"
                         : "has \(entries) or more log entries that the group lacks"),

@@ -30,6 +30,15 @@ extension ClusterViews {
                     "check for a shared cause (power, switch, firewall) before you replace any of them"
             )
         }
+        for node in currentNodes {
+            guard let address = node.cloneAddress(now: now) else { continue }
+            findings.add(
+                .nodeCloned, .warning, about: [.node(node.record.name)],
+                text:
+                    "two processes run as \(node.record.name): the one at \(node.record.rpcAddress) "
+                    + "is admitted, and the one at \(address) is refused",
+                advice: "stop the one that runs on a copy of the data directories")
+        }
         for node in currentNodes where node.health != .up && !node.isInMaintenance {
             if isDecommissioned(node) {
                 findings.add(

@@ -17,6 +17,7 @@ struct LeaderTracker: Sendable {
     ) {
         let now = cluster.now
         if report.role == .leaderless { cluster.dataBackup.observe(report, now: now) }
+        if report.hasDiverged { cluster.pendingDeletions.recordDivergence(of: report.replica) }
         for range in report.ranges {
             cluster.owners.observe(range, from: report.replica, now: now)
         }
@@ -24,8 +25,7 @@ struct LeaderTracker: Sendable {
             let index = group.placementIndex(replica: report.replica),
             group.record.placements[index].node == node
         else { return DeletionSweeper.observeExtra(report, of: node, &cluster) }
-        if report.role == .learner, group.reports[index] == nil, group.logs.isForgotten(in: report)
-        {
+        if report.role == .learner, group.reports[index] == nil, group.logs.isAhead(of: report) {
             outbox.decide(
                 "\(cluster.name(node)) has lost log entries of group \(report.group), possibly because "
                     + "its disk was restored from a copy: it cannot lead until it has caught up",
@@ -33,9 +33,6 @@ struct LeaderTracker: Sendable {
                 groups: [report.group], in: cluster)
         }
         let leads = report.role == .leader && report.state == .active
-        // Older nodes would mistake a quorum replica's `LogReminder` for that of a Raft group.
-        let isWitnessedOwner =
-            report.role == .leaderless && cluster.formatVersion >= .quorumRollbackDetection
         // Read before the update, which would copy the group's arrays if `group` were still in use.
         let leader = group.leader
         let isFirst = leader.term == .none && group.reports[index]?.lastIndex != LogIndex.none
@@ -49,7 +46,6 @@ struct LeaderTracker: Sendable {
             group.reportedAt[index] = now
             group.createdMask |= 1 << index
             if leads, report.isServing { group.logs.observe(report) }
-            if isWitnessedOwner { group.logs.hear(owner: report, among: group.record.placements) }
         }
         if leads {
             if report.term > leader.term || (report.term == leader.term && leader.node != node) {

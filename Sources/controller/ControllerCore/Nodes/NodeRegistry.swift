@@ -25,6 +25,7 @@ struct NodeRegistry: Sendable {
             ?? NodeAddresses.wrongFamily(of: request)
         {
             outbox.emit(.reject(connection, objection))
+            recordIfRival(registration, &cluster)
             return logRefusal(objection, to: registration, &cluster, &outbox)
         }
         cluster.nodes.forgetRefusal(of: registration.name)
@@ -114,8 +115,7 @@ struct NodeRegistry: Sendable {
             .admit(
                 admission.connection,
                 NodeAdmission(
-                    node: id, cluster: cluster.clusterID, controllerTerm: outbox.term,
-                    reminders: cluster.reminders(for: before))))
+                    node: id, cluster: cluster.clusterID, controllerTerm: outbox.term)))
         let event = ClusterEvent.nodeAdmitted(
             node: admission.record.name, id: id, address: admission.record.rpcAddress,
             isNew: admission.isNew)
@@ -274,15 +274,36 @@ struct NodeRegistry: Sendable {
             }
             if let objection = readmission?.objection { return objection }
         }
-        if known.incarnation != registration.incarnation, known.connection != nil,
-            isHeard(known, cluster)
-        {
+        if isRival(registration, of: known, cluster) {
             return DatabaseError(
                 .unavailable,
                 "another process runs as node \(registration.node) and sent a heartbeat "
                     + "\((cluster.now - known.lastHeard).count / 1_000_000) ms ago; retry")
         }
         return nil
+    }
+
+    /// Whether another process is running as the registering node.
+    private func isRival(
+        _ registration: NodeRegistration, of known: NodeStatus, _ cluster: ClusterRecords
+    ) -> Bool {
+        known.incarnation != registration.incarnation && isHeard(known, cluster)
+    }
+
+    private func recordIfRival(_ registration: NodeRegistration, _ cluster: inout ClusterRecords) {
+        guard registration.cluster == cluster.clusterID,
+            let known = cluster.nodes[registration.node],
+            isRival(registration, of: known, cluster)
+        else { return }
+        let now = cluster.now
+        let since = known.rival.flatMap {
+            $0.incarnation == registration.incarnation ? $0.since : nil
+        }
+        cluster.nodes.update(registration.node) {
+            $0.rival = NodeRival(
+                incarnation: registration.incarnation, address: registration.rpcAddress,
+                since: since ?? now, refusedAt: now)
+        }
     }
 
     /// Whether the node may store something that the cluster has nowhere else.

@@ -91,6 +91,8 @@ public struct NodeStatus: Sendable {
     var unreached: [Unreached] = []
     /// The machine on which the node was last seen, or nil if this controller has not seen it.
     var machine: String?
+    /// The latest process that was refused because it has this node's ID.
+    var rival: NodeRival?
 
     public var replicas: Int { groups.count }
 

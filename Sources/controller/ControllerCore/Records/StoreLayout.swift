@@ -6,6 +6,7 @@
 // controller/ids       next node, group, replica, table, shard id, 4 each
 // controller/restored  after a restore: the node id below which an unknown node may come back, 4;
 //                      the wall clock of the restore in milliseconds since 1970, 8
+// controller/unconfirmed   a `MetadataCheck.Mark`, until the nodes have confirmed the metadata
 // controller/home      where the metadata moved last: a `MetadataMove`, which the shell reads
 // node/ID group/ID table/ID shard/ID   the record; ID is 4 bytes, big-endian, so that keys sort by id
 // owners/ID            an `OwnerRecord`, by shard id: of quorum tables
@@ -49,6 +50,7 @@ public enum StoreKey {
     static let activeController = Bytes("controller/acting".utf8)
     static let ids = Bytes("controller/ids".utf8)
     public static let restored = Bytes("controller/restored".utf8)
+    static let unconfirmed = Bytes("controller/unconfirmed".utf8)
     static let home = Bytes("controller/home".utf8)
     static let repairPause = Bytes("controller/repair-pause".utf8)
 
@@ -272,6 +274,7 @@ public struct DurableState {
     public var term: Term = .none
     var termRevision: Revision = .none
     var activeController: (holder: String, revision: Revision)?
+    var unconfirmed: MetadataCheck.Mark?
     public var ids = IDAllocators()
     /// After a metadata restore, the lost metadata may have issued node IDs below this one. It is
     /// `.none` without a restore.
@@ -350,6 +353,8 @@ public struct DurableState {
             }
         } else if key == StoreKey.activeController {
             activeController = (String(decoding: value, as: UTF8.self), record.modRevision)
+        } else if key == StoreKey.unconfirmed {
+            unconfirmed = try ByteReader.decode(value, MetadataCheck.Mark.init(from:))
         } else if key == StoreKey.ids {
             ids = try ByteReader.decode(value, IDAllocators.init(from:))
         } else if key == StoreKey.restored {

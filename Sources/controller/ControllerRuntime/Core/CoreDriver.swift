@@ -18,6 +18,8 @@ final class CoreDriver {
     /// The core state machine, which is nil on a standby. `Election` installs and removes it.
     private(set) var controller: Controller?
     private(set) var isStopping = false
+    /// Why this process will never take over again, or nil.
+    var haltReason: String?
     /// Whether the effect being performed comes from a core that has resigned. If the effect fails a request, the
     /// request's change may nevertheless have been stored.
     private(set) var isResigning = false
@@ -81,12 +83,15 @@ final class CoreDriver {
             address: isOwn ? "" : leader?.address ?? "")
     }
 
+    /// Why this controller cannot become active. Nil if nothing but another active controller prevents it.
+    var obstacle: String? { haltReason ?? backend.obstacle }
+
     /// The `.notLeader` error with which to refuse a request while this controller is not active. It gives the reason
     /// or names the active controller, if known.
     var notActiveError: DatabaseError {
         let role = role
 
-        if let obstacle = backend.obstacle {
+        if let obstacle {
             return DatabaseError(.notLeader, "\(name) is not active: \(obstacle)")
         }
         return DatabaseError(

@@ -66,6 +66,7 @@ final class Election {
     func leadershipChanged() {
         guard !core.isStopping else { return }
         guard !isFrozen else { return onChangeWhileFrozen() }
+        guard core.haltReason == nil else { return }
         guard let leadership = core.backend.leadership else {
             if attemptTerm != nil {
                 let reason =
@@ -161,6 +162,14 @@ final class Election {
     }
 
     // MARK: Standing down
+
+    /// Keeps this controller from taking over until it is restarted, because its metadata is outdated.
+    func halt(_ error: DatabaseError) {
+        core.haltReason = error.message
+        log.error(
+            "controller halted: the metadata has gone back in time; nodes and routers keep serving",
+            [LogField("reason", error.message), LogField("runbook", "KVMetadataWentBack")])
+    }
 
     /// Makes this controller a standby. The core fails its pending requests before it is removed.
     func standDown(_ reason: DatabaseError) {

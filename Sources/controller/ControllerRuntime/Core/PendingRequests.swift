@@ -2,6 +2,7 @@ import AdminAPI
 import ClusterReports
 import ControllerCore
 import KVBase
+import MetadataStore
 import Metrics
 import RPC
 import SecurityCore
@@ -97,6 +98,18 @@ final class PendingRequests {
         tableRequests.increment()
         caller.requestsWaiting += 1
         let id = add(requester)
+        guard case .confirmMap = request, let store = core.backend.metadata else {
+            return step(id, request, user: user)
+        }
+        // The router will report tables as missing. A paused machine cannot tell from its clocks that another
+        // controller has created one meanwhile, so the store must confirm this controller with a read.
+        store.get(StoreKey.term) { [unowned self] result in
+            guard case .success = result else { return respond(to: id, core.notActiveError) }
+            step(id, request, user: user)
+        }
+    }
+
+    private func step(_ id: RequestID, _ request: TableRequest, user: String?) {
         if let controller = core.controller, controller.isActive, !core.isStopping {
             core.step(.tableRequest(id, request, user: user))
         } else {

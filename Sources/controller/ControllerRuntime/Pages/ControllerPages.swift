@@ -56,7 +56,7 @@ final class ControllerPages: Sendable {
             + ",\"metadata_revision\":"
             + "\"\(core.backend.state?.revision.rawValue ?? 0)\"}\n"
         queues.withLock { $0 = page }
-        let obstacle = core.backend.obstacle
+        let obstacle = core.obstacle
         reason.withLock { $0 = obstacle }
     }
 }

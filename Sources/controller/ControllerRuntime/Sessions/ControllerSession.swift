@@ -40,6 +40,8 @@ final class ControllerSession: RPCConnectionDelegate {
     var member: ReplicaID?
     /// The latest registration of the node on this connection.
     var registration: NodeRegistration?
+    /// The newest metadata that the node on this connection has heard of.
+    var seenMetadata = MetadataVersion.unknown
     /// When telemetry last arrived; nil for a peer that sends none.
     var reportedAt: Instant?
     /// The peer has announced a clean shutdown.

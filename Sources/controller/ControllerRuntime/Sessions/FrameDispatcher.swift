@@ -2,6 +2,7 @@ import ControllerCore
 import EventLoop
 import KVBase
 import RPC
+import ReplicationCore
 import SecurityCore
 import ShardCore
 import TelemetryCore
@@ -21,13 +22,14 @@ final class FrameDispatcher: ControllerSessionDelegate {
     private let security: SecurityMonitor
     private let health: HealthReporter
     private let splitChecks: SplitChecks
+    private let witness: ControllerWitness
     private let keyReads: KeyReads?
 
     init(
         core: CoreDriver, sessions: SessionTable, metadataRaft: MetadataRaftNode?, maps: MapFeed,
         quotas: QuotaFeed, requests: PendingRequests, admin: AdminService,
         certificates: CertificateService, security: SecurityMonitor, health: HealthReporter,
-        splitChecks: SplitChecks, keyReads: KeyReads?
+        splitChecks: SplitChecks, witness: ControllerWitness, keyReads: KeyReads?
     ) {
         self.core = core
         self.sessions = sessions
@@ -40,6 +42,7 @@ final class FrameDispatcher: ControllerSessionDelegate {
         self.security = security
         self.health = health
         self.splitChecks = splitChecks
+        self.witness = witness
         self.keyReads = keyReads
     }
 
@@ -51,6 +54,7 @@ final class FrameDispatcher: ControllerSessionDelegate {
     }
 
     func didOpen(_ session: ControllerSession) {
+        witness.sendStatement(to: session)
         if core.address.learn(from: session.connection) {
             // The nodes on this machine are reached at the same host.
             for local in sessions.values
@@ -108,6 +112,7 @@ final class FrameDispatcher: ControllerSessionDelegate {
             }
             session.registration = registration
             register(session)
+        case .witness: witness.receive(try WitnessStatement(from: &reader), on: session)
         case .nodeHeartbeat:
             core.step(.heartbeat(id, try NodeHeartbeat(from: &reader)))
         case .commandOutcomes:
@@ -187,6 +192,7 @@ final class FrameDispatcher: ControllerSessionDelegate {
         }
         guard let member = session.member else { return }
         switch kind {
+        case .witness: witness.receive(try WitnessStatement(from: &reader), on: session)
         case .peerMessages: try metadataRaft.receive(&reader, from: member)
         case .snapshotChunk:
             try metadataRaft.receive(try MetadataChunk(from: &reader), from: member)
@@ -200,6 +206,7 @@ final class FrameDispatcher: ControllerSessionDelegate {
     private func register(_ session: ControllerSession) {
         guard var registration = session.registration else { return }
         registration.origin = core.address.sighting(of: session.connection)
+        registration.seenMetadata = session.seenMetadata
         core.step(.register(session.id, registration))
     }
 }

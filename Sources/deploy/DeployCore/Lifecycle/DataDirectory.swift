@@ -33,14 +33,14 @@ public struct DataDirectory: Equatable, Sendable {
             case .router: [String]()
             case .controller:
                 [
-                    "heat", "heat-nodes", "heat-clients", "etcd", "home", "metadata",
+                    "heat", "heat-nodes", "heat-clients", "witness", "etcd", "home", "metadata",
                     "metadata.converted", "quorum.moved-*", "quorum.incoming-*", "quorum",
                 ]
             case .node:
                 [
                     "log", "spill", "lsm", "btree", "scrub", "reclaims", "reserve",
                     "reserve-for-drops", "rolled-back-[0-9]*", "fill-[0-9]*", "data-backup",
-                    "data-backup-stored", "peers", "identity",
+                    "data-backup-stored", "peers", "witness", "identity",
                 ]
             }
         return ["LOCK", "running", "security"] + own

@@ -2,6 +2,7 @@ import Daemon
 import EventLoop
 import KVBase
 import RPC
+import ReplicationCore
 import SecurityCore
 import ShardCore
 import SystemdSupport
@@ -32,6 +33,7 @@ final class ControllerLink {
     private let keyring: Keyring
     private let telemetry: TelemetryReporter
     private let sizes: SizeScanner
+    private let witness: NodeWitness
     private var client: RPCClient?
     private(set) var isRegistered = false
     /// Whether a registration was sent, and the controller has not said since that it is a standby.
@@ -49,10 +51,11 @@ final class ControllerLink {
 
     init(
         to address: SocketAddress, _ context: NodeContext, keyring: Keyring,
-        telemetry: TelemetryReporter, sizes: SizeScanner, delegate: any ControllerLinkDelegate
+        telemetry: TelemetryReporter, sizes: SizeScanner, witness: NodeWitness,
+        delegate: any ControllerLinkDelegate
     ) {
         (self.context, self.keyring, self.telemetry) = (context, keyring, telemetry)
-        (self.sizes, self.delegate) = (sizes, delegate)
+        (self.sizes, self.witness, self.delegate) = (sizes, witness, delegate)
         self.address = address
         client = RPCClient(
             transport: context.transport, address: address,
@@ -124,6 +127,18 @@ final class ControllerLink {
         return reports
     }
 
+    func sendStatement() {
+        if let connection = client?.connection, !connection.isCongested {
+            sendStatement(on: connection)
+        }
+    }
+
+    private func sendStatement(on connection: RPCConnection) {
+        guard let peer = connection.peer?.witness, context.cluster.node != .none else { return }
+        let statement = witness.statement(to: peer)
+        connection.send(.witness) { statement.encode(into: &$0) }
+    }
+
     func sendTelemetry() { telemetry.send(on: client?.connection, after: &telemetryCursor) }
 
     /// Compares clocks with the controller, if it is the active one.
@@ -165,6 +180,8 @@ extension ControllerLink: RPCConnectionDelegate {
 
     private func register(_ connection: RPCConnection) {
         isAsked = true
+        // The controller judges the registration by the metadata that this node has seen.
+        sendStatement(on: connection)
         // A controller tells others the address from which it sees this node; one of the first release
         // repeats what it was told.
         let isFirst = connection.peer?.formatVersions == .first
@@ -201,6 +218,9 @@ extension ControllerLink: RPCConnectionDelegate {
             } else if !isAsked {
                 register(connection)
             }
+        case .witness:
+            guard let peer = connection.peer else { return }
+            witness.receive(try WitnessStatement(from: &reader), from: peer)
         case .security: keyring.learn(try SecurityState(from: &reader))
         case .nodeCommands:
             delegate.receive(try NodeCommands(from: &reader))

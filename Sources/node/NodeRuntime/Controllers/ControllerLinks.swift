@@ -76,5 +76,7 @@ final class ControllerLinks {
 
     func ping(clockOffset: Int64?) { for link in links { link.ping(clockOffset: clockOffset) } }
 
+    func sendStatements() { for link in links { link.sendStatement() } }
+
     func reportUnreachable(_ peer: NodeID) { for link in links { link.reportUnreachable(peer) } }
 }

@@ -28,6 +28,7 @@ protocol DiskLog: AnyObject {
     var bytesSinceOldestNeeded: UInt64 { get }
 
     var statistics: LogStatistics { get }
+    var mark: LogMark { get }
     var writeLatency: LogWriteLatency { get }
     func probe()
     func takeWarning() -> String?

@@ -4,6 +4,7 @@ import NodeCore
 import PubSubCore
 import QuorumCore
 import RPC
+import ReplicationCore
 import SecurityCore
 import ShardCore
 import Trust
@@ -17,6 +18,7 @@ final class InboundConnection: RPCConnectionDelegate {
         let quorum: QuorumService
         let hub: HubServer
         let strainExchange: StrainExchange
+        let witness: NodeWitness
         let keyring: Keyring
         let sendInventory: (RPCConnection) -> Void
         let didClose: (InboundConnection) -> Void
@@ -94,6 +96,9 @@ final class InboundConnection: RPCConnectionDelegate {
                 else { continue }
                 replica.receive(message.message, from: message.from, node: sender)
             }
+        case (.witness, .node):
+            guard let peer = connection.peer, sender != .none else { return }
+            handlers.witness.receive(try WitnessStatement(from: &reader), from: peer)
         case (.snapshotChunk, .node):
             guard sender != .none else { return }
             let chunk = try SnapshotChunk(from: &reader)

@@ -169,6 +169,9 @@ final class PeerLinks {
 
     func isOpen(_ node: NodeID) -> Bool { links[node]?.isOpen ?? false }
 
+    /// The node's hello, or nil while there is no connection to it.
+    func hello(of node: NodeID) -> Hello? { links[node]?.client?.connection?.peer }
+
     /// The node's address, or nil while there is no connection to it.
     func reachableAddress(of node: NodeID) -> SocketAddress? {
         isOpen(node) ? links[node]?.address : nil

@@ -20,6 +20,7 @@ final class ClusterMember: ControllerLinkDelegate {
     private let lifecycle: ReplicaLifecycle
     private let commands: CommandRunner
     private let reporter: NodeReporter
+    private let witness: NodeWitness
     private let unwrittenBook = PendingAddressBook()
     /// Receives the results of writing the format version to the disks. `start` creates it.
     private var marks: Mailbox<Result<DiskFormatVersions, DatabaseError>>?
@@ -28,8 +29,9 @@ final class ClusterMember: ControllerLinkDelegate {
 
     init(
         _ services: ReplicaServices, lifecycle: ReplicaLifecycle, quorum: QuorumService,
-        reporter: NodeReporter
+        reporter: NodeReporter, witness: NodeWitness
     ) {
+        self.witness = witness
         (self.services, self.lifecycle, self.reporter) = (services, lifecycle, reporter)
         commands = CommandRunner(services, lifecycle: lifecycle, quorum: quorum)
     }
@@ -49,7 +51,7 @@ final class ClusterMember: ControllerLinkDelegate {
 
     func didRegister(_ admission: NodeAdmission) throws(DatabaseError) {
         try admitted(admission)
-        lifecycle.remindReplicas(Reminders(admission))
+        witness.didRegister()
     }
 
     func receive(_ message: NodeCommands) { commands.receive(message) }
@@ -128,7 +130,7 @@ final class ClusterMember: ControllerLinkDelegate {
                 id: context.cluster.node, name: registered.name, rpcAddress: registered.rpcAddress,
                 adminAddress: registered.adminAddress, zone: registered.zone,
                 isSpare: registered.isSpare, diskCount: UInt8(registered.diskPaths.count)),
-            controllerTerm: services.controllers.term,
+            controllerTerm: max(services.controllers.term, witness.metadata.term),
             isControlled: services.controllers.isRegistered,
             mapRevision: known.revision, nodes: known.nodes, tables: known.tables,
             groups: Array(context.cluster.map.groups.elements))

@@ -15,6 +15,7 @@ import TelemetryCore
 import Threads
 import Trust
 import WireProtocol
+import WitnessStore
 
 /// Creates the parts of a node, connects them, and runs them in order: each turn, each tick and each second.
 /// Every method runs on the loop's thread.
@@ -38,6 +39,7 @@ final class NodeServer: LoopService {
     private let services: ReplicaServices
     private let reporter: NodeReporter
     private let lifecycle: ReplicaLifecycle
+    private let witness: NodeWitness
     private let member: ClusterMember
     private let diskSupervisor: DiskSupervisor
     /// The batch buffer, which is lent to the store of one replica at a time.
@@ -114,6 +116,7 @@ final class NodeServer: LoopService {
                 memoryBytes: environment.memoryBytes,
                 engineBytes: settings.cacheBytes
                     + settings.dataDirectories.count * LSMOptions().overlayBytesMax))
+        witness = NodeWitness(context, replicas: replicas, disks: disks)
         controllers = ControllerLinks(context)
         maintenance = Maintenance(context, replicas: replicas, disks: disks)
         backup = BackupAgent(
@@ -161,7 +164,8 @@ final class NodeServer: LoopService {
             services, quorum: quorum, loadReporter: loadReporter, keyring: keyring,
             telemetry: telemetry,
             status: status, lostDisks: opening.lost, usage: usage, incarnation: incarnation)
-        member = ClusterMember(services, lifecycle: lifecycle, quorum: quorum, reporter: reporter)
+        member = ClusterMember(
+            services, lifecycle: lifecycle, quorum: quorum, reporter: reporter, witness: witness)
         hook = { [unowned self] in endTurn() }
 
         for disk in disks {
@@ -184,7 +188,10 @@ final class NodeServer: LoopService {
         status.endRecovery()
         keyring.knowsNode = { [unowned self] in context.cluster.isNode($0, named: $1) }
         context.peers.didLose = { [unowned self] in peerLost($0, $1) }
-        context.peers.didOpen = { [unowned self] in quorum.antiEntropy.didReach($0) }
+        context.peers.didOpen = { [unowned self] in
+            witness.sendStatement(to: $0)
+            quorum.antiEntropy.didReach($0)
+        }
         context.peers.didMeasure = { [roundTrip = metrics.peerRoundTrip] in
             roundTrip.observe($0.duration)
         }
@@ -199,7 +206,7 @@ final class NodeServer: LoopService {
         member.start()
         let handlers = InboundConnection.Handlers(
             services: services, quorum: quorum, hub: hub, strainExchange: strainExchange,
-            keyring: keyring,
+            witness: witness, keyring: keyring,
             sendInventory: { [member, keyring] in member.sendInventory(to: $0, keyring: keyring) },
             didClose: { [unowned self] closed in inbound.removeAll { $0 === closed } })
         server = try RPCServer(
@@ -218,15 +225,19 @@ final class NodeServer: LoopService {
                 context.settings.controllers.map {
                     ControllerLink(
                         to: $0, context, keyring: keyring, telemetry: telemetry,
-                        sizes: maintenance.sizes, delegate: member)
+                        sizes: maintenance.sizes, witness: witness, delegate: member)
                 })
         }
         // Corrections to the log that recovery has found are written before anything else.
-        for replica in replicas.elements { replica.step(.restarted) }
+        witness.start()
         for disk in disks { disk.spills.start(on: disk, of: replicas, loop: loop) }
         reporter.publishStatus()
         services.ticker.start { [unowned self] in tick() }
-        every(Self.heartbeatInterval) { $0.context.reportSoon() }
+        every(Self.heartbeatInterval) {
+            $0.context.reportSoon()
+            if $0.witness.takeNewsForControllers() { $0.controllers.sendStatements() }
+        }
+        every(WitnessFile.saveInterval) { $0.witness.save() }
         every(Self.reminderInterval) {
             $0.services.leaderNotices.remindRouters()
             $0.hub.checkLeadership()
@@ -295,7 +306,7 @@ final class NodeServer: LoopService {
         let now = now
         for replica in replicas.elements where replica.restsUntil <= now { replica.tick(now) }
         diskSupervisor.tick()
-        quorum.tick(lifecycle.rollbackGuard)
+        quorum.tick(witness)
         maintenance.garbage.step(isBackupRecovering: backup.capture?.uploader.isRecovering == true)
         guard !replicas.hasOwners, maintenance.garbage.isEmpty else { return .origin }
         return replicas.elements.reduce(.distantFuture) { min($0, $1.restsUntil) }
@@ -317,6 +328,7 @@ final class NodeServer: LoopService {
         loadReporter.measure(canReport: controllers.canReport)
         // Pings travel beside the data path, one to each peer, however many groups there are.
         context.peers.ping()
+        witness.updatePeers()
         controllers.ping(clockOffset: context.clockOffset.value(at: now))
         services.transfers.closeSilentLinks()
         maintenance.scrubs.tick()
@@ -424,6 +436,7 @@ final class NodeServer: LoopService {
         backup.close()
         services.archiveReads.close()
         maintenance.digests.close()
+        witness.close()
         context.jobs.close()
         vitals.close()
         telemetry.close()

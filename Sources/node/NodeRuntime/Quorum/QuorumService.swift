@@ -303,9 +303,9 @@ final class QuorumService {
 
     // MARK: Maintenance
 
-    func tick(_ rollbackGuard: RollbackGuard) {
+    func tick(_ witness: NodeWitness) {
         for replica in replicas.owners where !replica.isFailed {
-            if replica.core.role == .follower, !rollbackGuard.awaitsController(replica.id) {
+            if replica.core.role == .follower, !witness.awaitsController(replica.id) {
                 replica.step(.nominate(replica.core.term.next()))
             }
             guard replica.core.canPropose, !replica.store.engine.isStalled else { continue }

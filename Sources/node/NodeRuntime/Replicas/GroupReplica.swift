@@ -123,7 +123,9 @@ final class GroupReplica: HandoverReplica, ImportingReplica {
         }
         guard raft.effects.hasOutcomes else { return raft.effects.removeAll() }
         if !raft.effects.spills.isEmpty { disk.spills.perform(raft.effects.spills, of: self) }
+        let hasDiverged = raft.effects.hasDiverged
         let (snapshotsNeeded, roleChanged) = raft.finishEffects(onRefusal: { refusePending() })
+        if hasDiverged { return stopDiverged() }
         for replica in snapshotsNeeded { startSnapshot(to: replica) }
         // Confirmed reads may have held back later writes.
         guard roleChanged else { return writes.respondAlone() }
@@ -229,6 +231,15 @@ final class GroupReplica: HandoverReplica, ImportingReplica {
             event: .replicaStopped)
         end(DatabaseError(.unavailable, "the replica of group \(group) stopped: \(reason)"))
         context.reportSoon()
+    }
+
+    /// Stops a replica that holds committed entries which its group lacks. Only an operator can have it deleted.
+    func stopDiverged() {
+        raft.hasDiverged = true
+        guard !isFailed else { return }
+        stop(
+            because: "it holds acknowledged writes that its group lacks, and is kept: see "
+                + "Runbooks/RK014.md")
     }
 
     /// Stops a replica that is no longer a member of its group. Its log may then be discarded when the disk's log grows

@@ -24,6 +24,8 @@ final class RaftDriver {
     @exclusivity(unchecked) var isDirty = false
     /// Why the replica has stopped for good, such as a failed disk or an unknown entry. Nil while it runs.
     @exclusivity(unchecked) var failure: DatabaseError?
+    /// Whether the replica has stopped because it holds committed entries that its group lacks.
+    var hasDiverged = false
     /// The highest log index known to be committed by the rest of the group since this replica stopped. It comes from
     /// leaders' heartbeats, or from `setAside`.
     var committedElsewhere = LogIndex.none
@@ -179,7 +181,7 @@ final class RaftDriver {
     /// Whether to pass a validated message to the Raft core; false for an append that `isUnwanted` drops. A stopped
     /// replica also records the commit index of a heartbeat.
     func accepts(_ message: Message) -> Bool {
-        if isFailed, case .heartbeat(_, let commit, _, _, _, _) = message {
+        if isFailed, !hasDiverged, case .heartbeat(_, let commit, _, _, _, _) = message {
             committedElsewhere = max(committedElsewhere, commit)
         }
         return !isUnwanted(message)

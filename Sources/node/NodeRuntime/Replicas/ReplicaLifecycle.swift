@@ -21,7 +21,6 @@ final class ReplicaLifecycle {
     private let controllers: ControllerLinks
     private let observer: (any NodeObserver)?
     private let makeReplica: (Disk, ReplicaStore, RestoredState) -> GroupReplica
-    var rollbackGuard = RollbackGuard()
     /// The groups whose replica is being created or removed. Further commands for them are ignored.
     private var creating: [GroupID] = []
 
@@ -55,7 +54,7 @@ final class ReplicaLifecycle {
     ) throws(DatabaseError) {
         let id = placement.replica
         if let present = replicas[group.id] {
-            guard present.id == id || !present.isFailed else {
+            guard present.id == id || !present.isFailed || present.raft.hasDiverged else {
                 // Remove the stopped replica. The controller's next attempt creates the new one.
                 return removeStopped(present)
             }
@@ -160,7 +159,7 @@ final class ReplicaLifecycle {
         replica.disk.releaseReserves()
         replica.disk.checkpoint(store.engine) { [unowned self] in
             replica.disk.log.stageRemoval(group: group)
-            if !replica.isRaftGroup { RollbackGuard.didRemove(replica) }
+            if !replica.isRaftGroup { NodeWitness.didRemove(owner: replica) }
             creating.removeAll { $0 == group }
             replica.snapshots.didRemoveReplica()
             garbage.add(rest)
@@ -263,30 +262,6 @@ final class ReplicaLifecycle {
             }
         }
         backup.recover(found.filter { $0.replica.disk.failure == nil })
-    }
-
-    /// Compares each replica's log with the position that the controller remembers for it, to detect a disk that was
-    /// rolled back. A Raft replica that lacks entries records that durably, and a quorum replica stops.
-    func remindReplicas(_ reminders: Reminders) {
-        for replica in replicas.owners { rollbackGuard.verify(replica, with: reminders) }
-        for replica in replicas.elements where replica.isRaftGroup {
-            let before = replica.core.owed
-            replica.step(reminders.event(for: replica.id))
-            guard let owed = replica.core.owed, owed != before else { continue }
-            context.log.error(
-                "the disk was rolled back to an older state: the replica will catch up from its peers",
-                [
-                    LogField("group", replica.group), LogField("path", replica.disk.path),
-                    LogField("log", replica.core.lastPosition.index),
-                    LogField("had", owed.index),
-                ])
-            do throws(DatabaseError) {
-                try replica.store.recordOwed(owed)
-                replica.disk.checkpoint(replica.store.engine) {}
-            } catch {
-                replica.disk.report(error)
-            }
-        }
     }
 
     private func recoverReplicas(
@@ -439,11 +414,7 @@ final class ReplicaLifecycle {
         let replica = makeReplica(disk, store, restored)
         for range in store.garbage { disk.reserveStores(of: range) }
         if !store.garbage.isEmpty { garbage.add(replica) }
-        if let obstacle {
-            replica.stop(because: obstacle)
-        } else if !replica.isRaftGroup {
-            rollbackGuard.didRecover(replica)
-        }
+        if let obstacle { replica.stop(because: obstacle) }
         return replica
     }
 }

@@ -227,6 +227,7 @@ extension GroupReplica {
             isServing: isLeader && core.canPropose,
             members: isLeader && isRaftGroup ? memberReports() : [])
         if let failure = raft.failure, disk.failure == nil { report.failure = failure.message }
+        report.hasDiverged = raft.hasDiverged && context.formatVersion >= .witnesses
         if context.formatVersion >= .bulkTransfers { report.shortage = snapshots.shortage }
         return report
     }

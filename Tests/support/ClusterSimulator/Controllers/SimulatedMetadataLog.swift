@@ -12,7 +12,7 @@ struct SimulatedMetadataLog: MetadataLogStorage, @unchecked Sendable {
     let file: SimulatedLogFile
 
     func create(in directory: String, replica: ReplicaID) {
-        file.groups = [:]
+        file.erase()
         file.write([.created(MetadataReplica.group, replica)])
         file.sync()
     }

@@ -69,7 +69,7 @@ final class ReplicaDamage {
             guard let replica = server.replicas[group], replica.id == id else {
                 return isMember != true
             }
-            return !replica.isFailed && !replica.core.hasLostEntries
+            return !replica.isFailed && !replica.core.hasLostEntries && !replica.core.isRolledBack
                 && replica.core.applied >= applied
         }
         return !affected.isEmpty || failedDisk != nil

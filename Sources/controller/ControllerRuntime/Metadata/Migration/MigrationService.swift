@@ -98,7 +98,7 @@ final class MigrationService: MigrationRunnerDelegate {
         return MetadataBackendView(
             name: core.name, form: "\(settings.backendKind)",
             configured: "\(settings.configured)", isActive: core.isActive,
-            obstacle: core.backend.obstacle,
+            obstacle: core.obstacle,
             cluster: hex(core.backend.cluster),
             revision: core.backend.state?.revision.rawValue ?? 0, move: move.map { MoveView($0) },
             moveBytes: move.map { HexText.encode($0.encode()) }, migration: runner?.view,

@@ -75,6 +75,8 @@ final class MetadataRaftNode {
     var onChange: () -> Void = {}
     var onFailure: (DatabaseError) -> Void = { _ in }
     var onMove: (MetadataMove) -> Void = { _ in }
+    /// Called when a member has confirmed a new connection, before any Raft message is sent on it.
+    var onIntroduction: (MetadataRaftLink) -> Void = { _ in }
 
     // Disk.
     private(set) var replicated: (any MetadataLog)?
@@ -491,6 +493,7 @@ final class MetadataRaftNode {
     }
 
     private func introduced(_ link: MetadataRaftLink) {
+        onIntroduction(link)
         store?.handle(.welcomed(link.place.replica))
         isChanged = true
     }

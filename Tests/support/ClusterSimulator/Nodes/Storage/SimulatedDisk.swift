@@ -123,10 +123,10 @@ public final class SimulatedDisk: @unchecked Sendable {
     /// The same for the whole disk.
     func copy() -> () -> Void {
         let (contents, files) = (
-            (logFile.groups, lsm.records, btree.records), DirectoryImage(of: path)
+            (logFile.groups, logFile.mark, lsm.records, btree.records), DirectoryImage(of: path)
         )
         return { [self] in
-            (logFile.groups, lsm.records, btree.records) = contents
+            (logFile.groups, logFile.mark, lsm.records, btree.records) = contents
             files.restore()
         }
     }
@@ -135,7 +135,8 @@ public final class SimulatedDisk: @unchecked Sendable {
     public func wipe() {
         precondition(opened == nil, "the node is running")
         logFile.crash()
-        (logFile.groups, lsm.records, btree.records) = ([:], SortedMap(), SortedMap())
+        logFile.erase()
+        (lsm.records, btree.records) = (SortedMap(), SortedMap())
         (isCorrupt, device.isBroken, reserves) = (false, false, (0, 0))
         DirectoryImage(emptyAt: path).restore()
     }

@@ -104,6 +104,7 @@ final class SimulatedLog: DiskLog {
         staged.append(record)
     }
 
+    var mark: LogMark { file.mark }
     var hasStaged: Bool { !staged.isEmpty }
     var totalBytes: UInt64 { file.byteCount }
     var bytesSinceOldestNeeded: UInt64 { file.byteCount }

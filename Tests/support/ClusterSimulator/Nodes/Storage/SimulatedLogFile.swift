@@ -22,6 +22,8 @@ final class SimulatedLogFile {
     let segmentBytes: Int
     /// The durable state. Assigning an earlier value rolls the log back.
     var groups: [GroupID: GroupReplay] = [:]
+    /// Counts the durable records. It is rolled back together with `groups`.
+    var mark = LogMark(log: 1, count: 0)
     private var unsynced: [Record] = []
 
     init(_ device: SimulatedDevice, segmentBytes: Int = 16 << 10) {
@@ -56,7 +58,11 @@ final class SimulatedLogFile {
         UInt64(groups.values.reduce(0) { $1.entries.reduce($0) { $0 + $1.payload.count } })
     }
 
+    /// Replaces the log with a new, empty one.
+    func erase() { (groups, mark) = ([:], LogMark(log: mark.log + 1, count: 0)) }
+
     private func flush() {
+        mark.count += UInt64(unsynced.count)
         for record in exchange(&unsynced, with: []) {
             switch record {
             case .created(let group, let replica): groups[group] = GroupReplay(replica: replica)
