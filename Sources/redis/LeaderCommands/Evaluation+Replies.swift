@@ -74,13 +74,6 @@ extension Evaluation {
         try write(element.member)
         if withScore { write(element.score) }
     }
-
-    /// Makes a blocking pop that found nothing wait for a write to any of the keys at the argument positions `keys`.
-    /// Also writes the null array that the client gets on a timeout.
-    func block(on keys: Range<Int>, of command: ParsedCommand) {
-        wait = Wait(keys: keys.map(command.bytes), consumes: true)
-        reply.nullArray()
-    }
 }
 
 extension DatabaseError {

@@ -4,6 +4,7 @@ import CollectionCore
 import KVBase
 import RESP
 import RedisCommands
+import ValueCore
 
 public struct LeaderCommand: Sendable {
     /// Evaluates a command whose argument count has already been checked against its arity. After a throw, the caller
@@ -47,6 +48,8 @@ public final class Evaluation {
     var replyBytesMax = Limits.programBytesMax
     /// The bytes of `reply` that have been charged to the command's memory limit so far.
     var reservedReplyBytes = 0
+    /// See `Program.isRetry`.
+    public var isRetry = false
     /// The keys that a blocking command waits for, if it found nothing. `reply` then has the reply for a timeout.
     public var wait: Wait?
     /// Whether a command has converted a hash to pages, because it outgrew the inline form.
@@ -71,21 +74,27 @@ public final class Evaluation {
 
 /// What a blocked command waits for.
 public struct Wait: Sendable {
+    /// What a command does with what it finds, which decides the writes that wake it.
+    public enum Role: Hashable, Sendable {
+        /// Removes nothing, so each write wakes all readers.
+        case reader
+        /// Pops from a collection of this kind. A write that leaves such a collection wakes one pop.
+        case pop(ValueKind)
+        /// Reads for this consumer group. Each write wakes one consumer of each group.
+        case groupConsumer(Bytes)
+    }
+
     /// The keys for which a write may unblock the command.
     public var keys: [Bytes]
-    /// Whether the command removes what it finds, so that a write needs to wake only one such waiter.
-    public var consumes: Bool
-    /// The consumer group from which XREADGROUP reads; nil for other commands. The waiting clients of each group take
-    /// turns separately.
-    public var group: Bytes?
+    public var role: Role
     /// The earliest expiry time of `keys`, if an expiry ends the wait; otherwise `.never`.
     public var expiry = Timestamp.never
     /// The arguments to retry with, if they differ: XREAD replaces `$` with the current ID, for example.
     public var retry: [Bytes]?
 
-    public init(keys: [Bytes], consumes: Bool, retry: [Bytes]? = nil) {
+    public init(keys: [Bytes], role: Role, retry: [Bytes]? = nil) {
         self.keys = keys
-        self.consumes = consumes
+        self.role = role
         self.retry = retry
     }
 }

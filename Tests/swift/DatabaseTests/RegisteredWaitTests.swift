@@ -91,28 +91,32 @@ import Testing
         #expect(reader.replies == "OK WRONGTYPE")
     }
 
-    @Test(arguments: [FormatVersion.sixth, .seventh], ["SET q v", "SADD q m"])
-    func aPopFailsOnlyIfItsKeyKeepsAnotherType(version: FormatVersion, command: String) throws {
-        var configuration = ClusterConfiguration()
-        configuration.controllerOptions.initialFormat = version
-        let cluster = try start(configuration)
-        defer { cluster.shutDown() }
-        let workers = try (0..<2).map { _ in try block("BLPOP q 0", cluster) }
-        try write(command, cluster)
-        try write("DEL q", cluster)
-        try cluster.run(for: .seconds(2))
-        try write("RPUSH q a", cluster)
-        #expect(workers.map(\.replies) == ["OK [q a]", nil])
-        try write(command, cluster)
-        try cluster.run(for: .seconds(2))
-        #expect(workers[1].replies == "OK WRONGTYPE")
-    }
-
-    @Test(arguments: ["BZPOPMIN q 0", "BLMOVE q other LEFT LEFT 0"])
-    func aClientThatFailsPassesTheWakeUpOn(command: String) throws {
+    @Test func aPopOutlastsOtherTypes() throws {
         let cluster = try start()
         defer { cluster.shutDown() }
-        let workers = try [command, "BLPOP q 0"].map { try block($0, cluster) }
+        let commands = [
+            "BZPOPMIN q 0", "BLPOP none q 0", "BLMOVE q r LEFT LEFT 0", "BLMPOP 0 1 q LEFT",
+            "BZMPOP 0 1 q MIN",
+        ]
+        let workers = try commands.map { try block($0, cluster) }
+        try write("SET q v", cluster)
+        // They register again at the next leader, which finds the string.
+        let shard = cluster.shards(of: 1)[0]
+        try #require(cluster.leader(of: shard.group)).crash()
+        try cluster.run(for: .seconds(10))
+        try cluster.expect("SELECT 1, BLPOP q 0, BZPOPMIN q 0", "OK WRONGTYPE WRONGTYPE")
+        #expect(workers.allSatisfy { $0.replies == nil })
+        try write("DEL q, RPUSH q a b c d", cluster)
+        try cluster.run(for: .milliseconds(300))
+        #expect(workers.map(\.replies) == [nil, "OK [q a]", "OK b", "OK [q [c]]", nil])
+        try write("DEL q, ZADD q 1 a 2 b", cluster)
+        #expect([workers[0].replies, workers[4].replies] == ["OK [q a 1]", "OK [q [[b 2]]]"])
+    }
+
+    @Test func aClientThatFailsPassesTheWakeUpOn() throws {
+        let cluster = try start()
+        defer { cluster.shutDown() }
+        let workers = try ["BLMOVE q other LEFT LEFT 0", "BLPOP q 0"].map { try block($0, cluster) }
         try write("RPUSH q a", cluster)
         #expect(workers.map(\.replies) == ["OK WRONGTYPE", "OK [q a]"])
     }

@@ -15,10 +15,11 @@ import ValueCore
     private func names(_ keys: String) -> [HashedBytes] { keys.utf8.map { HashedBytes([$0]) } }
 
     /// Each character of `keys` is a key.
-    private func add(_ number: UInt64, _ keys: String, since: UInt64? = nil, consumes: Bool = true)
-    {
+    private func add(
+        _ number: UInt64, _ keys: String, since: UInt64? = nil, role: Wait.Role = .pop(.list)
+    ) {
         blocked.add(
-            id(number), on: names(keys), consumes: consumes, user: "a", since: since ?? number)
+            id(number), on: names(keys), role: role, user: "a", since: since ?? number)
     }
 
     private func write(_ key: String, _ kind: ValueKind?, isFinal: Bool = true) -> [UInt64] {
@@ -31,25 +32,35 @@ import ValueCore
 
     @Test func eachWriteWakesTheOldestConsumerAndAllReaders() {
         for number in [3, 1, 2] as [UInt64] { add(number, "qq") }
-        for number in [4, 5] as [UInt64] { add(number, "sq", consumes: false) }
+        for number in [4, 5] as [UInt64] { add(number, "sq", role: .reader) }
         #expect(write("s", nil) == [4, 5])
         #expect(write("q", .string) == [])
         #expect(write("q", .list) == [1])
-        #expect(write("q", .sortedSet) == [2])
+        #expect(write("q", .list) == [2])
+    }
+
+    @Test func aWriteWakesOnlyAPopOfItsKind() {
+        add(1, "q", role: .pop(.sortedSet))
+        for number in [2, 3] as [UInt64] { add(number, "q") }
+        #expect(write("q", .list) == [2])
+        // It renews its wait, which says nothing about the list.
+        add(1, "q", role: .pop(.sortedSet))
+        #expect(remove(2) == [3])
+        #expect(write("q", .sortedSet) == [1])
     }
 
     @Test(arguments: [ValueKind.stream, .string, nil])
     func theConsumersOfEachGroupTakeTurns(after kind: ValueKind?) {
         for (number, group) in zip(UInt64(1)..., "gghgg".utf8) {
             blocked.add(
-                id(number), on: names("s"), consumes: true, group: [group], user: "a", since: number
+                id(number), on: names("s"), role: .groupConsumer([group]), user: "a", since: number
             )
         }
         #expect(write("s", kind) == [1, 3])
         #expect(remove(1, 3) == [2])
         // It has found nothing, so the others would not either.
         blocked.add(
-            id(2), on: names("s"), consumes: true, group: Bytes("g".utf8), user: "a", since: 2)
+            id(2), on: names("s"), role: .groupConsumer(Bytes("g".utf8)), user: "a", since: 2)
         #expect(remove(2) == [])
         #expect(write("s", kind) == [4])
     }

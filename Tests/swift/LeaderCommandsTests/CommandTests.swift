@@ -6,6 +6,7 @@ import LeaderCommands
 import RESP
 import RedisCommands
 import Testing
+import ValueCore
 
 @Suite struct CommandTests {
     /// For `Client.expect`, starting at Unix second 1000.
@@ -264,11 +265,11 @@ import Testing
     @Test func blockingCommandsSayWhatTheyWaitFor() throws {
         let client = Client()
         #expect(try client.run("BLMPOP 1 2 a b LEFT") == "*-1")
-        #expect(client.wait?.keys == words("a b") && client.wait?.consumes == true)
+        #expect(client.wait?.keys == words("a b") && client.wait?.role == .pop(.list))
         try client.run("XADD s 7-1 f v")
         #expect(try client.run("XREAD BLOCK 5 STREAMS s t $ $") == "*-1")
-        #expect(client.wait?.retry == words("XREAD BLOCK 5 STREAMS s t >blocked7-1 >blocked0-0"))
-        #expect(client.wait?.consumes == false)
+        #expect(client.wait?.retry == words("XREAD BLOCK 5 STREAMS s t 7-1 0-0"))
+        #expect(client.wait?.role == .reader)
         try client.run("XREAD STREAMS s $")
         #expect(client.wait == nil)
     }

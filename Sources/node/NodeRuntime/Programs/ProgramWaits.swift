@@ -40,8 +40,6 @@ final class ProgramWaits {
     private var heldCount: UInt64 = 0
     private var cancelled: (recent: Set<ID>, older: Set<ID>) = ([], [])
     private var isWatchingTurns = false
-    /// The keys for which `checkTypeLater` has a timer pending.
-    private var retypedKeys: Set<HashedBytes> = []
     /// The awaited keys that will expire, with their expiry times. While there are any, a timer is pending that checks
     /// them.
     private var expiries = AwaitedExpiries()
@@ -86,9 +84,7 @@ final class ProgramWaits {
         entries[id] = Entry(
             waiter: waiter, keyHashes: hashes, isAnswered: program.registration != nil)
         raft.store.awaitedKeys.insert(hashes)
-        blocked.add(
-            id, on: keys, consumes: wait.consumes, group: wait.group, user: program.user,
-            since: blocking.since)
+        blocked.add(id, on: keys, role: wait.role, user: program.user, since: blocking.since)
         if expiries.isEmpty, wait.expiry != .never { checkExpiriesLater() }
         expiries.add(keys, at: wait.expiry)
     }
@@ -151,22 +147,6 @@ final class ProgramWaits {
 
     private func didWrite(_ key: HashedBytes, leaving kind: ValueKind?, isFinal: Bool) {
         wake(blocked.didWrite(key, leaving: kind, isFinal: isFinal, now: context.now))
-        guard let kind, kind != .list, kind != .sortedSet, blocked.hasPops(on: key) else { return }
-        checkTypeLater(of: key)
-    }
-
-    /// After a second, tells the routers of the registered pops that are blocked on `key` to retry them. Called when
-    /// the key gets a value of a type that cannot be popped, so the retries fail unless the key is gone again. Held
-    /// waits need no notice, since they end within a second anyway.
-    private func checkTypeLater(of key: HashedBytes) {
-        guard retypedKeys.insert(key).inserted else { return }
-        context.loop.schedule(after: Self.heldMax) { [weak self] in
-            guard let self else { return }
-            retypedKeys.remove(key)
-            for id in blocked.sleepingPops(on: key) where id.number & Self.heldFlag == 0 {
-                notify(id, .lapsed)
-            }
-        }
     }
 
     private func checkExpiriesLater() {
@@ -179,7 +159,7 @@ final class ProgramWaits {
             }
             if !expiries.isEmpty { checkExpiriesLater() }
             for key in due {
-                wake(blocked.didWrite(key, leaving: nil, isFinal: false, now: context.now))
+                didWrite(key, leaving: nil, isFinal: false)
             }
         }
     }

@@ -4,6 +4,7 @@ import CollectionCore
 import KVBase
 import RESP
 import RedisCommands
+import ValueCore
 
 enum ListPopCommands {
     private static let list = CommandFamily(.list)
@@ -72,7 +73,7 @@ enum ListPopCommands {
             _ = try Blocking.timeoutLast(command)
             let keys = 1..<command.count - 1
             guard let list = try announceFirstList(keys, command, evaluation) else {
-                return evaluation.block(on: keys, of: command)
+                return evaluation.block(on: keys, of: command, for: .list)
             }
             try evaluation.write(take(from: list, atStart: atStart))
             try list.save()
@@ -85,7 +86,8 @@ enum ListPopCommands {
             if blocks { _ = try Blocking.timeoutFirst(command) }
             guard let list = try announceFirstList(request.keys, command, evaluation) else {
                 return blocks
-                    ? evaluation.block(on: request.keys, of: command) : evaluation.reply.nullArray()
+                    ? evaluation.block(on: request.keys, of: command, for: .list)
+                    : evaluation.reply.nullArray()
             }
             try pop(request.count, from: list, atStart: request.isFromStart, into: evaluation)
             try list.save()
@@ -97,9 +99,13 @@ enum ListPopCommands {
             let fromStart = namesEnds ? try isLeft(command, 3) : false
             let toStart = namesEnds ? try isLeft(command, 4) : true
             if blocks { _ = try Blocking.timeoutLast(command) }
+            if try evaluation.staysBlocked(on: 1..<2, of: command, for: .list) {
+                return evaluation.block(on: 1..<2, of: command, for: .list)
+            }
             let source = try StoredList(command.bytes(1), in: evaluation.store)
             guard source.count > 0 else {
-                return blocks ? evaluation.block(on: 1..<2, of: command) : evaluation.reply.null()
+                return blocks
+                    ? evaluation.block(on: 1..<2, of: command, for: .list) : evaluation.reply.null()
             }
             let isRotation = compareBytes(command[1], command[2]) == 0
             let destination =
@@ -121,10 +127,11 @@ enum ListPopCommands {
     }
 
     /// Returns the first nonempty list among the keys at the argument positions `keys`, and begins a two-element reply
-    /// with that key. Returns nil, and writes nothing, if all lists are empty.
+    /// with that key. Returns nil, and writes nothing, if there is none.
     private static func announceFirstList(
         _ keys: Range<Int>, _ command: ParsedCommand, _ evaluation: Evaluation
     ) throws(DatabaseError) -> StoredList? {
+        if try evaluation.staysBlocked(on: keys, of: command, for: .list) { return nil }
         for position in keys {
             let list = try StoredList(command.bytes(position), in: evaluation.store)
             guard list.count > 0 else { continue }

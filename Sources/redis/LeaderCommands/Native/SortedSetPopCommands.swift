@@ -4,6 +4,7 @@ import CollectionCore
 import KVBase
 import RESP
 import RedisCommands
+import ValueCore
 
 enum SortedSetPopCommands {
     private static let sortedSet = CommandFamily(.sortedSet)
@@ -50,7 +51,7 @@ enum SortedSetPopCommands {
             _ = try Blocking.timeoutLast(command)
             let keys = 1..<command.count - 1
             guard let (key, set) = try firstSet(keys, command, evaluation) else {
-                return evaluation.block(on: keys, of: command)
+                return evaluation.block(on: keys, of: command, for: .sortedSet)
             }
             evaluation.reply.array(count: 3)
             evaluation.reply.bulk(key)
@@ -64,7 +65,8 @@ enum SortedSetPopCommands {
             if blocks { _ = try Blocking.timeoutFirst(command) }
             guard let (key, set) = try firstSet(request.keys, command, evaluation) else {
                 return blocks
-                    ? evaluation.block(on: request.keys, of: command) : evaluation.reply.nullArray()
+                    ? evaluation.block(on: request.keys, of: command, for: .sortedSet)
+                    : evaluation.reply.nullArray()
             }
             let count = min(request.count, set.count)
             evaluation.reply.array(count: 2)
@@ -79,6 +81,7 @@ enum SortedSetPopCommands {
     )
         throws(DatabaseError) -> (key: Bytes, set: StoredSortedSet)?
     {
+        if try evaluation.staysBlocked(on: keys, of: command, for: .sortedSet) { return nil }
         for position in keys {
             let key = command.bytes(position)
             let set = try StoredSortedSet(key, in: evaluation.store)

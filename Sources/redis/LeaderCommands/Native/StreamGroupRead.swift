@@ -50,8 +50,9 @@ struct StreamGroupRead {
         let retry =
             (0..<options.keys.upperBound).map(command.bytes)
             + options.keys.map { _ in StreamReadOptions.blockedMark }
-        var wait = Wait(keys: options.keys.map(command.bytes), consumes: true, retry: retry)
-        wait.group = command.bytes(options.group)
+        var wait = Wait(
+            keys: options.keys.map(command.bytes),
+            role: .groupConsumer(command.bytes(options.group)), retry: retry)
         for key in wait.keys {
             wait.expiry = min(wait.expiry, try evaluation.store.value(of: key)?.deadline ?? .never)
         }

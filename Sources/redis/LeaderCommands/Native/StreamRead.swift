@@ -22,18 +22,15 @@ enum StreamRead {
         let options = try StreamReadOptions(command, inGroup: false)
         let keys = options.keys
         var found: [(key: Int, stream: StoredStream, range: Range<Int>)] = []
-        let (store, mark) = (evaluation.store, StreamReadOptions.blockedMark)
+        let store = evaluation.store
         var retryIDs: [Bytes] = []
         for key in keys {
             let index = key + keys.count
-            var id = command.slice(index)
-            if id.starts(with: mark) {
-                id = id.dropFirst(mark.count)
-                // The client stays blocked while the key has another type.
-                guard try store.value(of: command.bytes(key))?.kind == .stream else {
-                    retryIDs.append(Bytes(id))
-                    continue
-                }
+            let id = command.slice(index)
+            // The client stays blocked while the key has another type.
+            if evaluation.isRetry, try store.value(of: command.bytes(key))?.kind != .stream {
+                retryIDs.append(Bytes(id))
+                continue
             }
             let stream = try StoredStream(command.bytes(key), in: store)
             if command.argument(index, is: "$") {
@@ -53,11 +50,10 @@ enum StreamRead {
         }
         guard !found.isEmpty else {
             if options.timeout != nil {
-                let prefix = store.formatVersion >= .markedReads ? mark : []
-                let retry = (0..<keys.upperBound).map(command.bytes) + retryIDs.map { prefix + $0 }
+                let retry = (0..<keys.upperBound).map(command.bytes) + retryIDs
                 let isUnchanged = retry.indices.allSatisfy { command[$0].elementsEqual(retry[$0]) }
                 evaluation.wait = Wait(
-                    keys: keys.map(command.bytes), consumes: false, retry: isUnchanged ? nil : retry
+                    keys: keys.map(command.bytes), role: .reader, retry: isUnchanged ? nil : retry
                 )
             }
             return evaluation.reply.nullArray()

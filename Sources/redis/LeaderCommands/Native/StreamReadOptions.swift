@@ -4,8 +4,7 @@ import RedisCommands
 
 /// The arguments of XREAD and XREADGROUP.
 struct StreamReadOptions {
-    /// Marks the IDs of a command that is retried after it has blocked. It precedes each ID of XREAD, and replaces the
-    /// `>` of XREADGROUP.
+    /// Replaces each `>` of an XREADGROUP that is retried after it has blocked.
     static let blockedMark = Bytes(">blocked".utf8)
 
     /// The positions of the keys among the arguments. The keys' IDs follow them, in the same order.

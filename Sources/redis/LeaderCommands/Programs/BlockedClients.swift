@@ -8,7 +8,7 @@ import ValueCore
 /// That consumer then has the *turn* to take an element. A woken client stays here until it is added again or removed,
 /// so that its turn can pass on if it takes nothing.
 ///
-/// Invariant: while a key may have elements and a consumer sleeps on it, another of its consumers has the turn.
+/// Invariant: while a key may have elements for a sleeping consumer, another consumer with its role has the turn.
 public struct BlockedClients {
     public struct ID: Hashable, Sendable {
         /// Identifies the connection of the client's router.
@@ -25,6 +25,7 @@ public struct BlockedClients {
     public static let turnMax = Nanoseconds.seconds(1)
     /// The approximate bytes of memory for a client, and also for each of its keys, not counting the key's name.
     private static let overheadBytes = 192
+    private static let poppedKinds: [ValueKind] = [.list, .sortedSet]
 
     /// A client's place in its queues. A client that has been blocked longer has a lower ticket.
     private struct Ticket: Comparable {
@@ -54,9 +55,7 @@ public struct BlockedClients {
 
     private struct QueueID: Hashable {
         let key: HashedBytes
-        let consumes: Bool
-        /// The consumer group, for a queue of clients blocked in XREADGROUP; otherwise nil.
-        var group: Bytes?
+        let role: Wait.Role
     }
 
     private struct Queue {
@@ -92,17 +91,6 @@ public struct BlockedClients {
     /// All blocked clients, the longest blocked first.
     public var all: [ID] { clients.values.map(\.ticket).sorted().map(\.id) }
 
-    /// Whether any client is blocked to pop from a list or sorted set at `key`.
-    public func hasPops(on key: HashedBytes) -> Bool {
-        queues[QueueID(key: key, consumes: true)] != nil
-    }
-
-    /// Returns the clients that are blocked to pop from a list or sorted set at `key` and have not been woken, oldest
-    /// first.
-    public func sleepingPops(on key: HashedBytes) -> [ID] {
-        queues[QueueID(key: key, consumes: true)]?.asleep.map(\.id) ?? []
-    }
-
     // MARK: Arriving and leaving
 
     public func hasRoom(for id: ID, on keys: [HashedBytes], user: String) -> Bool {
@@ -112,14 +100,13 @@ public struct BlockedClients {
     /// Blocks a client that has just found nothing at `keys`. A client that was already blocked here keeps its place in
     /// the order of waking.
     public mutating func add(
-        _ id: ID, on keys: [HashedBytes], consumes: Bool, group: Bytes? = nil, user: String,
-        since: UInt64
+        _ id: ID, on keys: [HashedBytes], role: Wait.Role, user: String, since: UInt64
     ) {
         serial += 1
         let ticket = take(id)?.ticket ?? Ticket(since: since, serial: serial, id: id)
         var seen: Set<HashedBytes> = []
         let names = keys.filter { seen.insert($0).inserted }.map {
-            QueueID(key: $0, consumes: consumes, group: group)
+            QueueID(key: $0, role: role)
         }
         let byteCount = Self.byteCount(of: keys)
         clients[id] = Client(ticket: ticket, queues: names, user: user, byteCount: byteCount)
@@ -127,7 +114,7 @@ public struct BlockedClients {
         for name in names {
             var queue = queues.removeValue(forKey: name) ?? Queue()
             queue.asleep.insert(ticket, at: queue.asleep.partitioningIndex { $0 >= ticket })
-            if group != nil, queue.clientCount == 0 {
+            if case .groupConsumer = role, queue.clientCount == 0 {
                 groupQueues[name.key, default: []].append(name)
             }
             queue.clientCount += 1
@@ -151,7 +138,7 @@ public struct BlockedClients {
             queues[name]!.clientCount -= 1
             guard queues[name]!.clientCount == 0 else { continue }
             queues[name] = nil
-            guard name.group != nil else { continue }
+            guard case .groupConsumer = name.role else { continue }
             groupQueues[name.key]!.removeAll { $0 == name }
             if groupQueues[name.key]!.isEmpty { groupQueues[name.key] = nil }
         }
@@ -173,7 +160,7 @@ public struct BlockedClients {
         _ key: HashedBytes, leaving kind: ValueKind?, isFinal: Bool, now: Instant
     ) -> [ID] {
         var woken: [ID] = []
-        if let readers = queues[QueueID(key: key, consumes: false)]?.asleep.map(\.id) {
+        if let readers = queues[QueueID(key: key, role: .reader)]?.asleep.map(\.id) {
             // The last is the cheapest to remove from its queues.
             for id in readers.reversed() { enter(.awake, id) }
             woken = readers
@@ -183,13 +170,15 @@ public struct BlockedClients {
             queues[name]!.isReady = true
             if let id = wakeOldest(in: name, now: now) { woken.append(id) }
         }
-        let name = QueueID(key: key, consumes: true)
-        guard kind == .list || kind == .sortedSet else {
-            if isFinal { queues[name]?.isReady = false }
-            return woken
+        for popped in Self.poppedKinds {
+            let name = QueueID(key: key, role: .pop(popped))
+            if kind == popped {
+                queues[name]?.isReady = true
+                if let id = wakeOldest(in: name, now: now) { woken.append(id) }
+            } else if isFinal {
+                queues[name]?.isReady = false
+            }
         }
-        queues[name]?.isReady = true
-        if let id = wakeOldest(in: name, now: now) { woken.append(id) }
         return woken
     }
 

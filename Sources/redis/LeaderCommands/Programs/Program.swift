@@ -40,8 +40,8 @@ public struct Program: Sendable {
         }
     }
 
-    /// The optional fields at the end of a program, each of which begins with its tag. They need format version 7,
-    /// because older nodes accept no bytes after the commands.
+    /// The optional fields at the end of a program, each of which begins with its tag. They need at least format
+    /// version 7, because older nodes accept no bytes after the commands.
     private enum Field: UInt8 {
         case convertsHashes = 1
         case user = 2
@@ -52,6 +52,7 @@ public struct Program: Sendable {
         case channelRules = 30
         case reportsShardingObstacles = 31
         case registration = 35
+        case isRetry = 36
         case transfer = 40
     }
 
@@ -98,6 +99,9 @@ public struct Program: Sendable {
     /// The router's number for a blocked command, under which the leader registers the wait and then responds at once.
     /// If nil, the leader delays its response while the command waits.
     public var registration: UInt64?
+    /// Whether the only command has blocked before, so that it keeps waiting while its keys have another type. Needs
+    /// `FormatVersion.markedReads`.
+    public var isRetry = false
     /// The commands, encoded in RESP.
     public var commands: Bytes = []
     /// The size of the commands, if they exceed a frame. The leader then fetches them into `pieces`, which may end
@@ -145,6 +149,7 @@ public struct Program: Sendable {
             writer.write(Field.registration.rawValue)
             writer.write(registration)
         }
+        if isRetry { writer.write(Field.isRetry.rawValue) }
         if let transfer {
             writer.write(Field.transfer.rawValue)
             transfer.encode(into: &writer)
@@ -202,6 +207,7 @@ public struct Program: Sendable {
         while !reader.isAtEnd {
             switch try reader.readEnum(Field.self) {
             case .registration: registration = try reader.readUInt64()
+            case .isRetry: isRetry = true
             case .transfer: transfer = try TransferSize(from: &reader)
             case .scripts: scripts = try ProgramScripts(from: &reader)
             case .convertsHashes: convertsHashes = true

@@ -69,6 +69,7 @@ public struct ProgramRunner {
         if host.allowsLargeReplies { host.budget.replyBytesMax = TransferSize.bytesMax }
         evaluation.replyBytesMax = host.budget.replyBytesMax
         evaluation.sequencerPlaceholder = program.sequencerPlaceholder
+        evaluation.isRetry = program.isRetry
     }
 
     private mutating func runPipeline() throws(DatabaseError) {

@@ -57,11 +57,12 @@ struct BlockedCommand {
         phase = router.formatVersion >= .registeredWaits ? .registering : .waiting
     }
 
-    /// Turns the command's next program into a `wait` request, which waits at the leader for a write instead of running
-    /// the command. Does nothing if an attempt to run the command is due. Precondition: the command has not timed out.
+    /// Marks the command's next program if it is a retry. Unless an attempt to run the command is due, also turns it
+    /// into a `wait` request, which waits at the leader for a write. Precondition: the command has not timed out.
     func prepare(
         _ program: inout Program, key: Bytes, in database: DatabaseID, at location: ShardLocation
     ) {
+        program.isRetry = timeoutReply != nil && router.formatVersion >= .markedReads
         guard isWaiting else { return }
         // A held wait must end before its request does.
         let held = min(
