@@ -125,6 +125,53 @@ def test_a_queue_that_is_consumed_fails_the_copy_from_redis(cluster, client, tmp
     assert result.returncode == FAILURE and "'jobs'" in result.stdout, result
 
 
+def test_a_queue_that_is_drained_during_verification_fails_the_copy_from_redis(cluster, client, tmp_path):
+    """A job is taken between two pages of the copy, and the rest after the verification has read them."""
+    names = []
+    with (redis_server(tmp_path) as port,
+          socket.create_connection(("127.0.0.1", port), timeout=60) as link, link.makefile("rb") as stream):
+        old = source(port)
+        old.rpush("jobs", *range(300))
+
+        def relay(words):
+            names.append(words[0])
+            if names.count(b"SCAN") == 2 and words[0] == b"LRANGE" and words[2] != b"0":
+                old.lpop("jobs")
+            if names.count(b"SCAN") == 3 and words[0] == b"TIME":
+                old.delete("jobs")
+            link.sendall(array(map(bulk, words)))
+            return raw_reply(stream)
+
+        with FakeRouter(fault=relay) as relayed:
+            result = cluster.kvctl("database", "import", "--from", f"redis://127.0.0.1:{relayed.port}/1", "--database", 7)
+    assert b"250" not in client.lrange("jobs", 0, -1)
+    assert result.returncode == FAILURE and "'jobs'" in result.stdout, result
+
+
+@pytest.mark.parametrize("command", ["table", "keys"])
+def test_a_record_is_exported_with_its_own_ttl(cluster, tmp_path, command):
+    """A relay rewrites two records after they are listed, and before their expiry times are read."""
+    cluster.wait_until_risen()
+    client, table, file = cluster.redis(), f"rewritten-{command}", tmp_path / "out.jsonl"
+    client.execute_command("KV.CREATE", table)
+    client.hset(table, mapping=dict.fromkeys("abc", "old"))
+    client.execute_command("HPEXPIREAT", table, LATER, "FIELDS", 2, "a", "c")
+    writes = [("HSET", table, "a", "new"), ("HSETEX", table, "PXAT", LATER, "FIELDS", 1, "b", "new")]
+    with socket.create_connection(("127.0.0.1", cluster.resp_port), timeout=60) as link, link.makefile("rb") as stream:
+        def relay(words):
+            while words[0] == b"HPEXPIRETIME" and writes:
+                client.execute_command(*writes.pop())
+            link.sendall(array(map(bulk, words)))
+            return raw_reply(stream)
+
+        with FakeRouter(fault=relay) as router:
+            result = run("kvctl", command, "export", table, file, *router.flags)
+    assert result.returncode == 0, result
+    lines = [json.loads(line) for line in file.read_text().splitlines()[1:-1]]
+    records = lines if command == "table" else lines[0]["fields"]
+    assert [(one["value"], one.get("expires")) for one in records] == [("new", None), ("new", LATER), ("old", LATER)]
+
+
 def test_a_truncated_key_file_writes_nothing(cluster, client, tmp_path):
     file = tmp_path / "keys.jsonl"
     client.mset({f"k{number}": number for number in range(1_000)})

@@ -19,9 +19,7 @@ public struct KeyCensus {
 
     /// Records that the current pass has found a key, or any part of one.
     public mutating func add(_ entry: KeyEntry) {
-        // A hash disappears with its last field.
-        let fields = entry.fields.lazy.map { $0.expires ?? .max }.max() ?? .max
-        add(entry.key, until: min(entry.expires ?? .max, fields), hasTTL: entry.expires != nil)
+        add(entry.key, until: entry.lifetime, hasTTL: entry.expires != nil)
     }
 
     /// Records that the current pass has found a key whose value and TTL were not read. It never counts as vanished.
@@ -44,5 +42,13 @@ public struct KeyCensus {
             lifetime = max(lifetime, earlier.lifetime)
         }
         records[hash] = Record(lifetime: lifetime, pass: pass, hasTTL: hasTTL)
+    }
+}
+
+extension KeyEntry {
+    /// The time until which this part keeps its key in existence, in Unix milliseconds, unless a client changes the key.
+    public var lifetime: UInt64 {
+        // A hash disappears with its last field.
+        min(expires ?? .max, fields.lazy.map { $0.expires ?? .max }.max() ?? .max)
     }
 }

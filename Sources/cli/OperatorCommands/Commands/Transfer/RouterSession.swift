@@ -26,6 +26,9 @@ final class RouterSession {
         self.connect = connect
     }
 
+    /// The deadline of a request that is sent now.
+    var deadline: Deadline { cluster.deadline }
+
     /// Returns the router connection, opening it if necessary. A failure to connect is not retried.
     @discardableResult
     func reach() throws(Failure) -> RouterConnection {
@@ -111,6 +114,29 @@ final class RouterSession {
         try exchange(commands, router, extraSeconds: extraSeconds).map {
             (result) throws(ClientError) in try result.get()
         }
+    }
+
+    /// Runs `commands`, which only read, in one transaction, and returns the reply to EXEC.
+    func readAtomically(_ commands: [[Bytes]]) throws(Failure) -> RESPReply {
+        let all = [redis("UNWATCH"), redis("MULTI")] + commands + [redis("EXEC")]
+        return try call { (router) throws(ClientError) in
+            // The leader may compute for `program.time`, and the reply can have over 100 MiB.
+            try sequence(all, router, extraSeconds: 60)[all.count - 1]
+        }
+    }
+
+    /// Returns the router's error if the user lacks a permission for `write`, which is not run.
+    func denial(of write: [Bytes]) throws(Failure) -> String? {
+        let results = try call { (router) throws(ClientError) in
+            try queueAndDiscard([write], router)
+        }
+        // Other errors say nothing about permissions, which are checked first: a transaction refuses KV.CREATE, and
+        // at format version 1 a queued write is always `UNAVAILABLE`.
+        for case .success(.error(let message)) in results
+        where message.prefix(while: { $0 != " " }) == "NOPERM" {
+            return message
+        }
+        return nil
     }
 
     /// Checks write permissions without writing: queues `writes` in a transaction, where the router checks them, and

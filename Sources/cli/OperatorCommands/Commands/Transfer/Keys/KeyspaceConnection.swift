@@ -107,11 +107,7 @@ final class KeyspaceConnection: KeyServer {
 
     /// Runs `commands`, which only read, in one transaction, and returns the reply to EXEC.
     func readAtomically(_ commands: [[Bytes]]) throws(Failure) -> RESPReply {
-        let all = [redis("UNWATCH"), redis("MULTI")] + commands + [redis("EXEC")]
-        return try session.call { (router) throws(ClientError) in
-            // The leader may compute for `program.time`, and the reply can have over 100 MiB.
-            try session.sequence(all, router, extraSeconds: 60)[all.count - 1]
-        }
+        try session.readAtomically(commands)
     }
 
     /// Begins to watch `key` in place of any other. Returns nil if it has become a table.
@@ -160,12 +156,7 @@ final class KeyspaceConnection: KeyServer {
 
     /// Throws if the user may not create the table `name`.
     func checkCreatePermission(on name: Bytes) throws(Failure) {
-        let results = try session.call { (router) throws(ClientError) in
-            try session.queueAndDiscard([redis("KV.CREATE") + [name]], router)
-        }
-        // A transaction refuses the command in any case, but checks the permission first.
-        for case .success(.error(let message)) in results
-        where message.prefix(while: { $0 != " " }) == "NOPERM" {
+        if let message = try session.denial(of: redis("KV.CREATE") + [name]) {
             throw Failure(key: name, message)
         }
     }
@@ -268,5 +259,13 @@ final class KeyspaceConnection: KeyServer {
         }
         cursor = page.cursor
         return page.records.map { KeyEntry.Field(name: $0.key, value: $0.value) }
+    }
+
+    /// Like `list`, but with the records' TTLs.
+    func listWithTTLs(table: Bytes, cursor: inout Bytes?) throws(Failure) -> [KeyEntry.Field] {
+        let command = RecordPage.command(table: table, limit: 1_000, cursor: cursor)
+        let page = try session.timedPage(command, of: table)
+        cursor = page.cursor
+        return page.records.map { .init(name: $0.key, value: $0.value, expires: $0.deadline) }
     }
 }

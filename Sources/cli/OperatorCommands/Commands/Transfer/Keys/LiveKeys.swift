@@ -270,9 +270,8 @@ final class LiveKeys: KeySource {
         }
         var cursor: Bytes?
         repeat {
-            let page = try router.list(table: key, cursor: &cursor)
-            guard let fields = try withTTLs([(key, page)])[0],
-                try router.describe(table: key)?.id == table.id
+            let fields = try router.listWithTTLs(table: key, cursor: &cursor)
+            guard try router.describe(table: key)?.id == table.id
             else { throw Failure(key: key, "the table was dropped or replaced during the export") }
             try emit(.entry(KeyEntry(key: key, .table(fields), hasMore: cursor != nil)))
         } while cursor != nil

@@ -3,6 +3,8 @@
 import KVBase
 import RecordFiles
 
+/// A large key of the source is read in pages, so a copy that was made while it changed can lack elements. Such a copy
+/// differs from later reads, and must be reported whatever has become of the key since.
 final class KeyVerifier {
     private static let batchKeys = 256
     /// Milliseconds by which an expiry time may differ if it was computed from a TTL.
@@ -20,7 +22,9 @@ final class KeyVerifier {
     private let originals: LiveKeys
     private let copies: LiveKeys
     private var builder = KeyDigest.Builder()
-    private var batch: [(key: Bytes, digest: KeyDigest)] = []
+    /// The latest `KeyEntry.lifetime` among the parts that `builder` holds.
+    private var lifetime: UInt64 = 0
+    private var batch: [(key: Bytes, digest: KeyDigest, lifetime: UInt64)] = []
 
     /// Creates a verifier that compares `source` with `target`. `originals` must be a reader of `source`.
     init(_ originals: LiveKeys, of source: RedisSource, _ target: KeyspaceConnection) {
@@ -32,26 +36,36 @@ final class KeyVerifier {
 
     /// Adds the next entry of the source, and compares a batch once it is full.
     func add(_ entry: KeyEntry) throws(Failure) {
+        lifetime = max(lifetime, entry.lifetime)
         guard let digest = builder.add(entry) else { return }
-        batch.append((entry.key, digest))
+        batch.append((entry.key, digest, exchange(&lifetime, with: 0)))
         if batch.count >= Self.batchKeys { try flush() }
     }
 
     func flush() throws(Failure) {
         let expected = exchange(&batch, with: [])
         let found = try digests(of: expected.map(\.key), in: copies, at: 0)
-        let suspects = expected.filter { difference($0.digest, found[$0.key]) != nil }.map(\.key)
+        let suspects = expected.filter { difference($0.digest, found[$0.key]) != nil }
         verified += expected.count - suspects.count
         guard !suspects.isEmpty else { return }
         // A key or field may have expired since it was read, or only by one of the two clocks.
         let time = max(try source.time(), try target.time()) + Self.expiryMargin
         let (copied, current) = (
-            try digests(of: suspects, in: copies, at: time),
-            try digests(of: suspects, in: originals, at: time)
+            try digests(of: suspects.map(\.key), in: copies, at: time),
+            try digests(of: suspects.map(\.key), in: originals, at: time)
         )
-        for key in suspects {
-            guard let original = current[key] else { continue }
-            if let difference = difference(original, copied[key]) {
+        let end = try source.time() + Self.expiryMargin
+        for (key, digest, lifetime) in suspects {
+            let remaining: KeyDigest.Difference?
+            if let original = current[key] {
+                remaining = difference(original, copied[key])
+            } else if lifetime > max(time, end) {
+                // The key was deleted before its time, as a queue is by its consumers, so its mismatch stands.
+                remaining = difference(digest, found[key])
+            } else {
+                continue
+            }
+            if let difference = remaining {
                 mismatches.add(key, difference.rawValue, Self.text(difference))
             } else {
                 verified += 1

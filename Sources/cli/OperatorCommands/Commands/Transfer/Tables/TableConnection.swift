@@ -2,6 +2,7 @@ import AdminAPI
 import KVBase
 import OperatorClient
 import RESP
+import RecordFiles
 
 /// A connection to one table that retries transient errors. After each call it checks that the table's ID is unchanged,
 /// because commands address tables by name and a dropped table would read as empty.
@@ -35,6 +36,15 @@ final class TableConnection {
         try session.call(body)
     }
 
+    /// Returns the records that `listing`, a KV.LIST command, selects, and the cursor of the next page, if any.
+    func page(_ listing: [Bytes], withTTLs: Bool) throws(Failure)
+        -> (records: [FileRecord], cursor: Bytes?)
+    {
+        if withTTLs { return try session.timedPage(listing, of: table) }
+        let page = try session.page(listing)
+        return (page.records.map { FileRecord(key: $0.key, value: $0.value) }, page.cursor)
+    }
+
     /// Returns the ID of the cluster, or an empty string if no controller responds.
     func clusterID() -> String { (try? cluster.call(API.Status()))?.cluster ?? "" }
 
@@ -43,12 +53,7 @@ final class TableConnection {
 
     /// Throws if the user may not write to the table.
     func checkWritePermission() throws(Failure) {
-        let results = try call { (router) throws(ClientError) in
-            try session.queueAndDiscard([redis("KV.PUT") + [table, [], []]], router)
-        }
-        // Transient errors are not retried, since at format version 1 a queued write is always `UNAVAILABLE`.
-        for case .success(.error(let message)) in results
-        where message.prefix(while: { $0 != " " }) == "NOPERM" {
+        if let message = try session.denial(of: redis("KV.PUT") + [table, [], []]) {
             throw Failure(.refused, message)
         }
     }

@@ -5,7 +5,6 @@ import FoundationEssentials
 import KVBase
 import OperatorClient
 import Quantities
-import RESP
 import RecordFiles
 
 struct TableExport {
@@ -148,59 +147,15 @@ struct TableExport {
     // MARK: Pages
 
     /// Reads the page at `cursor`, and returns the cursor of the next, which is empty at the end.
-    private mutating func nextPage(
+    private func nextPage(
         at cursor: Bytes
     ) throws(Failure) -> (records: [FileRecord], cursor: Bytes) {
         let command = RecordPage.command(
             table: connection.table, from: invocation.string("from"), to: invocation.string("to"),
             limit: Limits.listPageMax, cursor: cursor.isEmpty ? nil : cursor)
-        let cluster = connection.cluster
-        let page = try connection.call {
-            (router) throws(ClientError) -> (records: [FileRecord], cursor: Bytes) in
-            guard let page = RecordPage(try router.call(command, deadline: cluster.deadline)) else {
-                throw ClientError(.malformed, "unexpected response to KV.LIST from the router")
-            }
-            return (
-                page.records.map { FileRecord(key: $0.key, value: $0.value) }, page.cursor ?? []
-            )
-        }
-        guard connection.hasLeader, writer.columns.deadline != nil else { return page }
-        let expiries = try deadlines(of: page.records)
-        var records: [FileRecord] = []
-        for (var record, expiry) in zip(page.records, expiries) {
-            record.deadline = UInt64(exactly: expiry)
-            // -2: it has expired, or was deleted, since it was listed.
-            if expiry != -2 { records.append(record) }
-        }
-        return (records, page.cursor)
-    }
-
-    /// Returns each record's expiry time in Unix milliseconds (negative if none). It asks in small batches, because a
-    /// whole page of keys would far exceed a rate quota.
-    private func deadlines(of records: [FileRecord]) throws(Failure) -> [Int64] {
-        var all: [Int64] = []
-        while all.count < records.count {
-            let slice = Array(records[all.count...].prefix(Limits.listPageDefault))
-            all += try connection.call { (router) throws(ClientError) in
-                try deadlines(of: slice, router)
-            }
-        }
-        return all
-    }
-
-    /// Returns each record's expiry time in Unix milliseconds, or a negative number if it has none.
-    private func deadlines(
-        of records: [FileRecord], _ router: RouterConnection
-    ) throws(ClientError) -> [Int64] {
-        let words = redis("HPEXPIRETIME", invocation.positionals[0], "FIELDS", "\(records.count)")
-        let reply = try router.call(
-            words + records.map(\.key), deadline: connection.cluster.deadline)
-        let deadlines = (reply.elements ?? []).compactMap(\.integer)
-        guard deadlines.count == records.count else {
-            throw ClientError(
-                .malformed, "unexpected response to HPEXPIRETIME from the router")
-        }
-        return deadlines
+        let page = try connection.page(
+            command, withTTLs: connection.hasLeader && writer.columns.deadline != nil)
+        return (page.records, page.cursor ?? [])
     }
 
     // MARK: Checkpoints
