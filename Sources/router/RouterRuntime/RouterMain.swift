@@ -113,7 +113,8 @@ public enum RouterMain {
             daemon.setCredentials(credentials)
             let adminPort = try daemon.startAdmin()
             var options = try RouterOptions(daemon.settings, adminPort: adminPort)
-            options.core.limitMemory(to: ProcessLimits.memoryBytes())
+            options.core.limitMemory(
+                to: ProcessLimits.memoryBytes(), isShared: !ProcessLimits.hasMemoryLimit())
             options.inheritedSockets = inherited.map(\.descriptor)
             options.upstreamDurations = RouterMetrics.upstreamDurations(in: daemon.metrics)
             options.requestDurations = RouterMetrics.requestDurations(in: daemon.metrics)

@@ -7,6 +7,9 @@ import SecurityCore
 /// Counting each change would slow down every command. So the budget has the last measurement, and `growth` bounds
 /// what has been added since. The sessions are measured again whenever that leaves a decision in doubt.
 final class RouterMemory {
+    /// The largest budget of a router without a memory limit of its own. It holds three of the largest transactions,
+    /// each of which counts twice, or five of the largest replies.
+    static let sharedBytesMax = 1 << 30
     /// A value of up to this many bytes is always admitted, so that small requests go on while the budget is used up.
     private static let smallBytes = 64 << 10
     /// The least growth between two measurements other than the periodic ones, and so how far the budget can be

@@ -31,11 +31,13 @@ public struct RouterSettings: Sendable {
     public init() {}
 
     /// Divides the memory that the process may use. The budget gets half. The rest is for the requests that wait for
-    /// nodes, for caches, and for the copies that exist within a turn.
-    public mutating func limitMemory(to memoryBytes: UInt64) {
-        budgetBytes = Int(clamping: memoryBytes / 2)
+    /// nodes, for caches, and for the copies that exist within a turn. `isShared` means that `memoryBytes` is the whole
+    /// machine's, which other daemons use too.
+    public mutating func limitMemory(to memoryBytes: UInt64, isShared: Bool) {
+        let half = Int(clamping: memoryBytes / 2)
+        budgetBytes = isShared ? min(half, RouterMemory.sharedBytesMax) : half
         tuning.pendingBytesMax = min(
-            tuning.pendingBytesMax, max(budgetBytes / 8, Limits.frameBytesMax))
+            tuning.pendingBytesMax, max(half / 8, Limits.frameBytesMax))
     }
 
     var ownPasswords: [Bytes] { [password, formerPassword].compactMap { $0 } }

@@ -1,7 +1,9 @@
 // Input and unread replies share the router's one memory budget.
 
 import KVBase
+import LeaderCommands
 import Testing
+import WireProtocol
 
 @testable import RouterCore
 
@@ -54,6 +56,48 @@ import Testing
         }
         #expect(host.exchange(host.connect(), "PUBLISH a \(value)") == ["40"])
         #expect((14...19).contains(subscribers.count { !$0.isClosed }))
+    }
+
+    @Test(arguments: [true, false])
+    func aReplyInPiecesWaitsTenSecondsForMemory(isRead: Bool) throws {
+        // Each of them holds too little to count as stalled.
+        let others = (0..<6).map { _ in connect(unreadKibibytes: 900) }
+        let client = host.connect()
+        host.wait(.milliseconds(200))
+        host.isHolding = true
+        #expect(host.exchange(client, isRead ? "SMEMBERS a" : "SPOP a").isEmpty)
+        let token = try #require(host.responses.first).bytes.withUnsafeBytes {
+            var reader = ByteReader($0)
+            return try reader.readUInt32()
+        }
+        var result = ByteWriter()
+        result.write(ReplyTransfer.tag)
+        result.write(UInt64(7))
+        for size: UInt32 in [40, 4 << 20] { result.write(size) }
+        result.writeRaw(ProgramResult().encode())
+        try TestStore.Result(payload: result.take()).response(token: token).withUnsafeBytes {
+            try host.router.receiveResponses(from: NodeID(1), $0)
+        }
+        host.wait(.milliseconds(9_900))
+        #expect(host.pieceRequests.isEmpty && client.takeReplies().isEmpty)
+        #expect(others.allSatisfy { !$0.isClosed })
+        host.wait(.milliseconds(200))
+        let request = try #require(host.pieceRequests.first).withUnsafeBytes {
+            var reader = ByteReader($0)
+            return try PieceRequest(from: &reader)
+        }
+        // A request for no pieces releases the replies.
+        #expect(request.transfer == 7 && request.indexes.isEmpty == isRead)
+        #expect(client.takeReplies() == (isRead ? ["-TRYAGAIN"] : []))
+    }
+
+    @Test(arguments: [(1, true, 512), (24, true, 1_024), (24, false, 12_288)])
+    func aRouterWithoutALimitLeavesTheMachineToOthers(
+        gibibytes: Int, isShared: Bool, mebibytes: Int
+    ) {
+        var settings = RouterSettings()
+        settings.limitMemory(to: UInt64(gibibytes) << 30, isShared: isShared)
+        #expect(settings.budgetBytes == mebibytes << 20)
     }
 
     @Test func aClientThatMakesProgressIsNotStalled() {
