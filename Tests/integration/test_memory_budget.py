@@ -1,9 +1,14 @@
-"""Daemons in a control group of 1 GiB survive commands that need more, and give their memory back."""
+"""Daemons in a control group of 1 GiB survive commands that need more, and give their memory back.
+
+RANGEKEEPER_SEED (1) draws other commands.
+"""
 
 import contextlib
 import os
+import random
 import re
 import socket
+import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -11,9 +16,11 @@ import pytest
 import redis
 from conftest import Cluster, is_alive, running, wait_for
 from harness.skips import require_privileges
+from test_metrics import value
 
 pytestmark = pytest.mark.fault
 
+SEED = int(os.environ.get("RANGEKEEPER_SEED", "1"))
 VALUE = b"v" * 1_000_000
 
 
@@ -22,8 +29,8 @@ def mebibytes(pid, field="RssAnon"):
 
 
 @contextlib.contextmanager
-def limited(directory, name):
-    """A cluster of one node, whose daemon `name` runs in a control group of 1 GiB; and that daemon's process id."""
+def control_group(name):
+    """A control group of 1 GiB; and a function that moves the calling process into it."""
     require_privileges()
     groups = dict(line.split(":", 2)[1:] for line in Path("/proc/self/cgroup").read_text().splitlines())
     if "memory" in groups:
@@ -35,15 +42,23 @@ def limited(directory, name):
     group.mkdir()
     try:
         (group / limit).write_text(str(1 << 30))
-        with running(Cluster(directory, "--nodes", "1", "--spares", "0", "--replicas", "1")) as cluster:
-            cluster.kill(name)
-            started = cluster.kvctl("playground", "start", name,
-                                    preexec_fn=lambda: (group / "cgroup.procs").write_text(str(os.getpid())))
-            assert started.returncode == 0, started.stderr
-            yield cluster, cluster.pid(name)
+        yield lambda: (group / "cgroup.procs").write_text(str(os.getpid()))
     finally:
         wait_for(lambda: not (group / "cgroup.procs").read_text(), what="the end of the group's processes")
         group.rmdir()
+
+
+@contextlib.contextmanager
+def limited(directory, *names, flags=("--nodes", "1", "--replicas", "1")):
+    """A cluster whose daemons `names` each run in a control group of 1 GiB; and their process ids."""
+    with contextlib.ExitStack() as stack:
+        joins = [stack.enter_context(control_group(name)) for name in names]
+        cluster = stack.enter_context(running(Cluster(directory, "--spares", "0", *flags)))
+        for name, join in zip(names, joins):
+            cluster.kill(name)
+            started = cluster.kvctl("playground", "start", name, preexec_fn=join)
+            assert started.returncode == 0, started.stderr
+        yield cluster, *map(cluster.pid, names)
 
 
 def connect(cluster, database):
@@ -120,3 +135,57 @@ def test_replies_that_a_client_has_read_no_longer_count(tmp_path):
         connection.send_packed_command(connection.pack_commands(transaction * 70))
         for _ in range(70):
             assert [connection.read_response() for _ in transaction][-1] == [[VALUE] * 5] * 2
+
+
+def test_no_sequence_of_large_commands_kills_a_daemon(tmp_path):
+    """Many groups take large commands while one of their followers is down."""
+    names, tables = ("node-1", "node-2", "router-1"), ("lsm", "btree")
+    with limited(tmp_path / "cluster", *names, flags=("--nodes", "3", "--groups", "24")) as (cluster, *pids):
+        cluster.wait_until_healthy()
+        for command in [("database", "create", 1, "--sharded", "--shards", 24),
+                        *[("table", "create", engine, "--engine", engine) for engine in tables]]:
+            created = cluster.kvctl(*command)
+            assert created.returncode == 0, created.stderr
+        clients = [connect(cluster, database) for database in range(5)]
+        cluster.keep_away("node-3")
+
+        def write(client, keys, transaction=False):
+            pipeline = client.pipeline(transaction=transaction)
+            for key in keys:
+                pipeline.set(key, VALUE)
+            return pipeline.execute()
+
+        # More than the node may retain for the follower, but less than `log.retain` in each group.
+        for first in range(0, 240, 20):
+            wait_for(lambda first=first: write(clients[1], range(first, first + 20)), what="the first writes")
+
+        def draw(choices):
+            """Returns a command, as a function without arguments."""
+            count, client, table = choices.choice((4, 30, 120)), choices.choice(clients[2:]), choices.choice(tables)
+            keys = choices.sample(range(240), count)
+            return choices.choice([
+                lambda: write(clients[1], keys),
+                lambda: write(client, keys, transaction=True),
+                lambda: clients[0].hset(table, mapping=dict.fromkeys(keys[:60], VALUE)),
+                lambda: clients[0].hmget(table, keys[:60]),
+                lambda: client.eval("""local reply = {}
+                    for i = 1, tonumber(ARGV[2]) do redis.call('set', i, ARGV[1]) reply[i] = ARGV[1] end
+                    return reply""", 0, VALUE, count),
+                lambda: client.eval("local t = {} for i = 1, 1e8 do t[i] = {i} end", 0),
+            ])
+
+        def run_sequence(number):
+            choices = random.Random(f"{SEED}/{number}")
+            while time.monotonic() < end:
+                # A command may be refused, and its client disconnected.
+                with contextlib.suppress(redis.ResponseError, redis.ConnectionError):
+                    draw(choices)()
+
+        end = time.monotonic() + 12
+        with ThreadPoolExecutor() as pool:
+            list(pool.map(run_sequence, range(4)))
+        assert [name for name, pid in zip(names, pids) if not is_alive(pid)] == [], f"seed {SEED}"
+        wait_for(lambda: write(clients[1], range(24)), what="writes after the load")
+        for name in names[:2]:
+            wait_for(lambda name=name: value(cluster.daemons[name], "kvnode_retained_log_bytes") < 160 << 20,
+                     what="the release of log entries")

@@ -1,4 +1,5 @@
 import KVBase
+import NodeCore
 import Testing
 
 @testable import NodeRuntime
@@ -25,7 +26,7 @@ extension NodeMemory {
 
     @Test(arguments: [256, 512, 1_024, 2_048, 65_536])
     func aLargeAndASmallProgramRunBesideTheLargestClaim(mebibytes: Int) {
-        let memory = NodeMemory(memoryBytes: UInt64(mebibytes) << 20, engineBytes: 224 << 20)
+        let memory = NodeMemory(memoryBytes: UInt64(mebibytes) << 20, fixedBytes: 224 << 20)
         memory.withWorkers { $0.largeBytes = memory.programBytesMax }
         #expect(mebibytes < 1_024 || memory.claimBytesMax >= NodeMemory.transferBytesMax)
         let claim = NodeMemory.Claim(on: memory, for: 1)
@@ -38,6 +39,40 @@ extension NodeMemory {
             return (0..<4).compactMap { _ in workers.grant() }
         }
         #expect(granted == [1, 3] && claim.byteCount > 0)
+    }
+
+    @Test func queuesShareTheBudgetAndGoOnWhileItIsFull() throws {
+        let parts = try PartFixture()
+        let memory = parts.context.memory
+        memory.divideQueueBytes(among: 32)
+        let (first, second) = (QueueClaim(parts.context), QueueClaim(parts.context))
+        #expect(first.admits(100, behind: (1 << 20) - 100) && memory.claimedBytes == 0)
+        let other = NodeMemory.Claim(on: memory, for: 1)
+        #expect(other.resize(to: memory.claimBytesMax - (8 << 20)))
+        #expect(first.admits(8 << 20, behind: 1 << 20) && !first.admits(1, behind: 9 << 20))
+        // The budget is full. Small requests and single records still find a place.
+        #expect(second.admits(100, behind: 100) && second.admits(2 << 20, behind: 0))
+        #expect(!second.admits(2 << 20, behind: 100) && !second.admits(4 << 20, behind: 0))
+        #expect(memory.claimedBytes == memory.claimBytesMax)
+        first.shrink(to: 0)
+        #expect(second.admits(4 << 20, behind: 0))
+        #expect(memory.claimedBytes == other.byteCount + (3 << 20))
+        withExtendedLifetime(second) {}
+    }
+
+    @Test func retainedEntriesAreLimitedOnlyWhenTheyDoNotFit() {
+        #expect(RetentionShare.bytes(held: [], total: 0) == .max)
+        #expect(RetentionShare.bytes(held: [0, 90, 10], total: 100) == .max)
+        #expect(RetentionShare.bytes(held: [500, 0, 60, 10], total: 100) == 45)
+    }
+
+    @Test func onlyASmallNodeLowersItsLimits() {
+        var (small, large) = (NodeLimits(), NodeLimits())
+        small.fit(memoryBytes: 1 << 30, diskCount: 1)
+        large.fit(memoryBytes: 24 << 30, diskCount: 2)
+        #expect(small.diskRetainedBytesMax == 64 << 20 && small.sliceShare(among: 4) == 4 << 20)
+        #expect(large.spillQueueBytesMax == NodeLimits().spillQueueBytesMax)
+        #expect(large.sliceShare(among: 4) >= SliceSize.bytesMax)
     }
 
     @Test func claimsDoNotTakeWhatProgramsHaveReserved() {

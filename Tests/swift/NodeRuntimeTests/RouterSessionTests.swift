@@ -57,6 +57,41 @@ import WireProtocol
         Waiter(slot: 0, generation: 1, token: UInt64(token))
     }
 
+    @Test func aConnectionIsNotReadWhileItsUnreadFramesDoNotFit() throws {
+        let (parts, node, router) = (try PartFixture(), End(), End())
+        let (loop, memory) = (parts.context.loop, NodeMemory(claimBytesMax: 1 << 20))
+        let transport = RPCTransport(loop: loop)
+        var (isDrained, wasPaused) = (false, false)
+        node.didOpen = { connection in
+            let session = RouterSession(connection: connection, slot: 0, generation: 1)
+            Bytes(repeating: 0, count: 6 << 20).withUnsafeBytes {
+                session.unread.append($0, (isRaftGroup: true, received: 0))
+            }
+            session.limitUnread(within: memory)
+            loop.schedule(after: .milliseconds(300)) {
+                wasPaused = node.frames.isEmpty && memory.claimedBytes >= 2 << 20
+                (session.unread, isDrained) = (UnreadFrames(), true)
+                session.limitUnread(within: memory)
+            }
+        }
+        // The delay keeps the frame out of the read that ends the handshake.
+        router.didOpen = { connection in
+            loop.schedule(after: .milliseconds(50)) {
+                connection.send(.requests) { $0.write(UInt32(1)) }
+            }
+        }
+        let server = try RPCServer(
+            transport: transport, address: SocketAddress(host: "127.0.0.1", port: 0),
+            hello: { Hello(role: .node, cluster: 0, name: "node") }, accept: { _ in node })
+        let client = RPCClient(
+            transport: transport, address: server.localAddress,
+            hello: { Hello(role: .router, cluster: 0, name: "router") }, delegate: router)
+        parts.run { isDrained && !node.frames.isEmpty }
+        client.close()
+        server.close()
+        #expect(wasPaused && memory.claimedBytes == 0)
+    }
+
     /// A router reuses a token once it has the response, so a later cost would be charged to another request.
     @Test func theCostsOfATurnPrecedeItsResponsesInOneFrame() throws {
         let frames = try frames { session in

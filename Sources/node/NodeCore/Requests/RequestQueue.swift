@@ -62,6 +62,8 @@ public struct RequestQueue: Sendable {
         /// The position of the batch's entry, once it is logged.
         public fileprivate(set) var position = LogPosition()
         public fileprivate(set) var proposed = Instant.origin
+        /// The size of the entry's payload, once it is proposed.
+        fileprivate var entryBytes = 0
         /// The sequencer of its first operation, once that is known.
         fileprivate var base = Sequencer.zero
         /// The number of writes that the leader may acknowledge alone and has not acknowledged yet.
@@ -94,7 +96,7 @@ public struct RequestQueue: Sendable {
         }
 
         fileprivate mutating func takePayload(base: Sequencer) -> Bytes {
-            self.base = base
+            (self.base, entryBytes) = (base, payload.count)
             payload.patch(UInt32(truncatingIfNeeded: base.time), at: 0)
             payload.patch(UInt32(truncatingIfNeeded: base.time >> 32), at: 4)
             payload.patch(base.counter, at: 8)
@@ -189,6 +191,9 @@ public struct RequestQueue: Sendable {
     private var lastWrite: UInt32?
     /// Bytes of the writes that are in no log yet.
     public var unloggedBytes: Int { unloggedShares.total }
+    /// Bytes of all writes in the queue, whether they are logged or not.
+    public var byteCount: Int { unloggedBytes + loggedBytes }
+    private var loggedBytes = 0
     private var unloggedShares = FairShares<UserTag>()
     /// The sum of `aloneCount` over all batches.
     private var aloneCount = 0
@@ -398,6 +403,7 @@ public struct RequestQueue: Sendable {
         while firstUnlogged < batches.count {
             batches[firstUnlogged].position = LogPosition(index: index, term: first.term)
             batches[firstUnlogged].proposed = now
+            loggedBytes += batches[firstUnlogged].entryBytes
             firstUnlogged += 1
             index = index.next()
         }
@@ -502,6 +508,7 @@ public struct RequestQueue: Sendable {
     private mutating func removeFirst() -> Batch {
         let batch = batches[head]
         aloneCount -= batch.aloneCount
+        loggedBytes -= batch.entryBytes
         batches[head] = Batch()
         head += 1
         if batch.hasOwn {

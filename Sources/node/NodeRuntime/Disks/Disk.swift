@@ -278,19 +278,25 @@ final class Disk {
     }
 
     /// Checkpoints every engine, then releases each replica's log up to its applied position. With a data backup, a
-    /// group's log is released no further than its position in `backedUp`.
-    func checkpoint(_ replicas: [GroupReplica], backedUp: [GroupID: LogPosition]?) {
+    /// group's log is released no further than its position in `backedUp`. Of the checkpointed entries, the replicas
+    /// together keep at most `retainedBytesMax` in memory.
+    func checkpoint(
+        _ replicas: [GroupReplica], backedUp: [GroupID: LogPosition]?, retainedBytesMax: Int
+    ) {
         guard !schedule.isUnderWay, failure == nil else { return }
         schedule.begin(at: EventLoop.runningNow())
         logTrims.beginCheckpoint()
         let positions = replicas.map { ($0, $0.store.state.applied) }
         checkpoint(allEngines) { [unowned self] in
             schedule.end()
+            let share = RetentionShare.bytes(
+                held: replicas.map { $0.core.retainedBytes }, total: retainedBytesMax)
             for (replica, position) in positions
             where !replica.isInstallingSnapshot && !replica.isFailed {
                 guard position.index <= replica.core.lastPosition.index else { continue }
                 let needed = replica.isRaftGroup ? backedUp : nil
                 let bound = needed.map { $0[replica.group] ?? LogPosition() } ?? position
+                replica.raft.limitRetention(to: share)
                 spills.compact(
                     replica, upTo: position.index,
                     releasing: bound.index < position.index ? bound : position)

@@ -21,6 +21,9 @@ struct DiskStorage {
     /// Reports the progress of the log's replay, in bytes.
     typealias Progress = (_ done: UInt64, _ total: UInt64) -> Void
 
+    /// The least memory for a B+ tree's unwritten changes. It holds two of the largest log entries.
+    private static let treeOverlayBytesMin = 2 * Limits.frameBytesMax
+
     var volume: any Volume
     var lsm: any StorageEngine
     var btree: any StorageEngine
@@ -59,10 +62,12 @@ struct DiskStorage {
         let lsm = try LSMEngine(path: "\(path)/lsm", options: lsmOptions, readers: readers)
         var btreeOptions = BTreeOptions()
         btreeOptions.expectExisting = request.expectExisting
-        // A small node cannot afford more than the LSM engine has.
+        // These are outside the node's budget, so a small node has less of both.
         btreeOptions.overlayBytesMax = min(
             btreeOptions.overlayBytesMax,
-            max(lsmOptions.overlayBytesMax, Int(clamping: memoryBytes / 16) / diskCount))
+            max(Self.treeOverlayBytesMin, Int(clamping: memoryBytes / 16) / diskCount))
+        btreeOptions.transactionBytesMax = min(
+            btreeOptions.transactionBytesMax, btreeOptions.overlayBytesMax / 4)
         btreeOptions.rateLimiter = pacers.tree
         let btree = try BTreeEngine(path: "\(path)/btree", options: btreeOptions, readers: readers)
         var logOptions = LogOptions()

@@ -81,7 +81,8 @@ final class DiskSupervisor {
     func checkpoint(_ disk: Disk) {
         disk.checkpoint(
             replicas.on(disk).filter { !$0.isFailed },
-            backedUp: backup.capture?.uploader.neededLog(at: context.now))
+            backedUp: backup.capture?.uploader.neededLog(at: context.now),
+            retainedBytesMax: context.limits.diskRetainedBytesMax)
         guard disk.failure == nil, disk.log.bytesSinceOldestNeeded > Self.stoppedLogBytesMax
         else { return }
         for replica in replicas.on(disk) where replica.isFailed {

@@ -14,9 +14,6 @@ import Threads
 final class LogSpills {
     private typealias Owner = SpillFiles.Owner
 
-    /// The most bytes of entries that may wait in memory for the thread. Beyond that, spilled entries are dropped.
-    private static let queuedBytesMax = 512 << 20
-
     private let files: SpillFiles
     private let thread: WorkerThread
     private let metrics: NodeMetrics
@@ -170,8 +167,9 @@ final class LogSpills {
     private func updateLimit(of replica: GroupReplica, shortfall: UInt64 = 0) {
         guard replica.isRaftGroup, replica.context.formatVersion >= .bulkTransfers else { return }
         let (size, store) = (replica.disk.size, replica.store)
+        let isBehind = queuedBytes > replica.context.limits.spillQueueBytesMax
         let budget = SpillBudget(
-            configured: queuedBytes > Self.queuedBytesMax ? 0 : replica.context.settings.spillBytes,
+            configured: isBehind ? 0 : replica.context.settings.spillBytes,
             used: keptBytes, totalBytes: size.totalBytes, freeBytes: size.freeBytes,
             shortfall: shortfall)
         let limit = budget.limit(kept: replica.core.retention.spilledBytes) {

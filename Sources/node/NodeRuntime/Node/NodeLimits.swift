@@ -34,4 +34,25 @@ struct NodeLimits {
     var backupPageBytesMax = PageReading.bytesMax
     /// The bytes of changes below which a backup page is not copied again.
     var backupChangedBytesMin = PageIndex.changedBytesMin
+    /// The most bytes of checkpointed log entries that the replicas of one disk keep in memory together.
+    var diskRetainedBytesMax = Int.max
+    /// The most bytes of entries that may wait for a disk's spill thread. Beyond that, spilled entries are dropped.
+    var spillQueueBytesMax = 512 << 20
+    /// The most bytes of one slice from each snapshot that a disk receives, and likewise from each shard copy. A
+    /// transfer holds up to three slices.
+    var diskSliceBytesMax = Int.max
+
+    /// Derives the limits per disk from the memory that the process may use. Unlike claims on `NodeMemory`, they never
+    /// make replication or a copy wait for clients.
+    mutating func fit(memoryBytes: UInt64, diskCount: Int) {
+        let bytes = Int(clamping: memoryBytes) / max(1, diskCount)
+        diskRetainedBytesMax = bytes / 16
+        spillQueueBytesMax = min(spillQueueBytesMax, bytes / 8)
+        diskSliceBytesMax = bytes / 64
+    }
+
+    /// The most bytes in a slice of one of `count` snapshots, or shard copies, that a disk receives.
+    func sliceShare(among count: Int) -> Int {
+        max(RecordBlock.bytesTarget, diskSliceBytesMax / max(1, count))
+    }
 }

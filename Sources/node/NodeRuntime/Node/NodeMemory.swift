@@ -1,4 +1,6 @@
+import BackupCore
 import KVBase
+import LSMEngine
 import LeaderCommands
 import SecurityCore
 import Synchronization
@@ -52,20 +54,33 @@ final class NodeMemory: Sendable {
     /// The most bytes of a program's commands, or of its replies, as `TransferSize` accepts them.
     static let transferBytesMax = TransferSize.bytesMax + (1 << 20)
 
+    /// The bounds of `queueBytes`. The lower one exceeds what a follower collects before it applies entries.
+    private static let queueBytesRange = (64 << 10)...(16 << 20)
+
     let bytesMax: Int
     private let state: Mutex<State>
+    private let queueShare = Atomic(NodeMemory.queueBytesRange.upperBound)
 
     init(bytesMax: Int) {
         self.bytesMax = bytesMax
         state = Mutex(State(claims: MemoryBudget(bytesMax: bytesMax)))
     }
 
-    /// Derives the budget from the memory that the process may use, of which the engines' caches and memtables take
-    /// `engineBytes`. A quarter of the rest is left for the logs, background work and the allocator.
-    convenience init(memoryBytes: UInt64, engineBytes: Int) {
+    /// Derives the budget from the memory that the process may use, of which caches, memtables and the data backup
+    /// take `fixedBytes`. A quarter of the rest is left for the logs, background work and the allocator.
+    convenience init(memoryBytes: UInt64, fixedBytes: Int) {
         let total = Int(clamping: memoryBytes)
         self.init(
-            bytesMax: max((total - engineBytes) / 4 * 3, total / 4, 3 * WorkerSchedule.smallBytes))
+            bytesMax: max((total - fixedBytes) / 4 * 3, total / 4, 3 * WorkerSchedule.smallBytes))
+    }
+
+    convenience init(memoryBytes: UInt64, _ settings: NodeSettings) {
+        let memtableBytes = settings.dataDirectories.count * LSMOptions().overlayBytesMax
+        let backupBytes =
+            settings.dataBackup == nil
+            ? 0 : ChangeTap.Bounds(spoolBytes: 0, memoryBytes: memoryBytes).nodeBytes
+        self.init(
+            memoryBytes: memoryBytes, fixedBytes: settings.cacheBytes + memtableBytes + backupBytes)
     }
 
     /// The most memory that one program may have. It fits the budget together with its commands, the copy of its
@@ -77,6 +92,16 @@ final class NodeMemory: Sendable {
 
     /// The largest claim that can ever fit.
     var claimBytesMax: Int { bytesMax - state.withLock { $0.workers.keptBytesMin } }
+
+    /// The bytes that each queue of a replica may hold without a claim: its writes, its programs and its apply backlog.
+    /// So a group that keeps up never waits for memory, and every group makes progress while the budget is full.
+    var queueBytes: Int { queueShare.load(ordering: .relaxed) }
+
+    /// Sets `queueBytes` to an equal part, for each of the node's replicas, of 1/32 of the budget.
+    func divideQueueBytes(among replicaCount: Int) {
+        let (share, range) = (bytesMax / 32 / max(1, replicaCount), Self.queueBytesRange)
+        queueShare.store(min(max(share, range.lowerBound), range.upperBound), ordering: .relaxed)
+    }
 
     var claimedBytes: Int { state.withLock { $0.claims.usedBytes } }
 

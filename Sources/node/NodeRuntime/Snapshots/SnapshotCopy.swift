@@ -109,7 +109,9 @@ final class SnapshotCopy {
                 from: allowed.sources, staysWithLast: plan.pulled.isSettling,
                 avoidsLeader: allowed.avoidsLeader, now: began)
         else { return plan.closeSlice() }
-        let share = max(RecordBlock.bytesTarget, SliceSize.bytesMax / allowed.snapshotCount)
+        let share = min(
+            max(RecordBlock.bytesTarget, SliceSize.bytesMax / allowed.snapshotCount),
+            context.limits.sliceShare(among: allowed.snapshotCount))
         let query = plan.query(for: current.replica, floor: allowed.floor, now: began)
         pull = transfers.pull(
             .replica, of: current.group, query: query.encoded(), bytesMax: min(bytesMax, share),
