@@ -9,6 +9,9 @@ public enum ProcessLimits {
         min(machineMemoryBytes, ControlGroup.own.memoryBytesMax ?? .max)
     }
 
+    /// Whether a control group limits this process to less than the machine's memory.
+    public static func hasMemoryLimit() -> Bool { memoryBytes() < machineMemoryBytes }
+
     static var machineMemoryBytes: UInt64 {
         UInt64(clamping: sysconf(Int32(_SC_PHYS_PAGES))) * UInt64(sysconf(Int32(_SC_PAGESIZE)))
     }

@@ -152,6 +152,9 @@ extension Replica {
     /// that is enabled. It keeps recent entries for lagging followers up to `retainedBytesMax`, or up to
     /// `restoreBytesMax` for a follower that is receiving a snapshot.
     mutating func compact(upTo index: LogIndex, now: Instant, into effects: inout Effects) {
+        var tuning = self.tuning
+        tuning.retainedBytesMax = min(tuning.retainedBytesMax, retentionShare)
+        tuning.restoreBytesMax = min(tuning.restoreBytesMax, retentionShare)
         let limit = min(index, min(applied, durability.index))
         updateRetention(now: now, into: &effects)
         retention.willCompact(log, upTo: limit, tuning: tuning, into: &effects)

@@ -19,6 +19,9 @@ public struct Replica: Sendable {
     public let group: GroupID
     public let id: ReplicaID
     public let tuning: Tuning
+    /// The replica's part of its node's memory for compactable entries, in bytes. It caps `Tuning.retainedBytesMax` and
+    /// `Tuning.restoreBytesMax`.
+    public var retentionShare = Int.max
     public internal(set) var role: Role = .learner
     /// The leader of `term`; `.none` when unknown.
     public internal(set) var leader: ReplicaID = .none

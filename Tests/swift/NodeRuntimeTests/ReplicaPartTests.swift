@@ -92,6 +92,42 @@ import WireProtocol
         #expect(raft.isLeader && raft.backlog.entries.map(\.kind) == [.noop] && !turns.isEmpty)
     }
 
+    @Test func aBacklogBeyondItsShareTakesEntriesOnlyWhileItFitsTheBudget() {
+        let memory = parts.context.memory
+        memory.divideQueueBytes(among: 32)
+        let entry = LogEntry(
+            term: Term(1), index: LogIndex(1), kind: .command,
+            payload: Bytes(repeating: 0, count: 1 << 20))
+        let append = Message.append(
+            term: Term(1), previous: LogPosition(), entries: [entry], commit: .none)
+        let other = NodeMemory.Claim(on: memory, for: 1)
+        other.set(to: memory.claimBytesMax - (1 << 20))
+        let accepted = (1...3).map { _ in
+            raft.backlog.append([entry], at: .origin)
+            return raft.accepts(append)
+        }
+        #expect(accepted == [true, true, false])
+        other.set(to: memory.claimBytesMax)
+        raft.backlog.didApply(2)
+        #expect(raft.accepts(append) && memory.claimedBytes == other.byteCount)
+    }
+
+    @Test func loggedWritesCountAgainstTheBudgetUntilTheyEnd() throws {
+        let memory = parts.context.memory
+        memory.divideQueueBytes(among: 1_000)
+        let other = NodeMemory.Claim(on: memory, for: 1)
+        other.set(to: memory.claimBytesMax)
+        let large = data.bytes(.put, "a", Bytes(repeating: 0, count: 100_000))
+        func isRefused() throws -> Bool { try data.with(large) { writes.isLogSaturated($0) } }
+        #expect(try !isRefused())
+        try writes.enqueue(unawaited: large)
+        _ = writes.makePayloads(wallClock: writes.nextWallClock)
+        writes.didLog(1, from: LogPosition(index: LogIndex(2), term: Term(1)))
+        #expect(try isRefused())
+        writes.failOrphans()
+        #expect(try !isRefused() && other.byteCount == memory.claimedBytes)
+    }
+
     @Test func noOtherNodeMaySendForAMember() {
         #expect(!raft.acceptSender(ReplicaID(1), at: NodeID(2)))
         #expect(raft.acceptSender(ReplicaID(5), at: NodeID(2)))

@@ -182,6 +182,16 @@ struct CatchUpTests {
         group.expectCaughtUp(3, with: 100)
     }
 
+    @Test func whatExceedsTheNodesShareIsSpilled() {
+        let group = Group()
+        group[1].replica.retentionShare = 0
+        group[3].isAway = true
+        group.write(batches: 3)
+        #expect(group[1].replica.retainedBytes == 0)
+        group.bringBack(3)
+        group.expectCaughtUp(3, with: 30)
+    }
+
     @Test(arguments: [false, true]) func aNewLeaderHasTheEntriesToo(restarts: Bool) {
         let group = afterAbsence()
         if restarts { for id in 1...3 { group.restart(id) } }

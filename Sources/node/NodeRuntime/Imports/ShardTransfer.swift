@@ -82,7 +82,10 @@ final class ShardTransfer {
             rate: disk.scheduler.rate(of: .move), copied: pulledBytes, imports: importsOfDisk)
         let conditions = ImportContext(
             role: role, cursor: cursor, applied: replica.store.state.applied.index,
-            hasSpace: hasSpace, sliceBytes: min(sliceBytes, context.limits.sliceBytesMax),
+            hasSpace: hasSpace,
+            sliceBytes: min(
+                sliceBytes, context.limits.sliceBytesMax,
+                context.limits.sliceShare(among: importsOfDisk)),
             now: context.now)
         for action in core.poll(conditions) { perform(action) }
     }

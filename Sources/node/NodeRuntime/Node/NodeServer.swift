@@ -74,6 +74,7 @@ final class NodeServer: LoopService {
         let random = SeededRandom(seed: Host.randomSeed())
         var limits = environment.limits
         limits.tuning.retainedBytesMax = settings.retainedBytes
+        limits.fit(memoryBytes: environment.memoryBytes, diskCount: settings.dataDirectories.count)
         observer = environment.observer
         vitals = environment.vitals
         let load = LoadMeter(seed: Host.randomSeed(), now: loop.now)
@@ -110,10 +111,7 @@ final class NodeServer: LoopService {
             cluster: ClusterView(directories.known, diskCount: settings.dataDirectories.count),
             random: random, transport: transport, loop: loop, log: log, metrics: metrics,
             clockOffset: status.clockOffset,
-            memory: NodeMemory(
-                memoryBytes: environment.memoryBytes,
-                engineBytes: settings.cacheBytes
-                    + settings.dataDirectories.count * LSMOptions().overlayBytesMax))
+            memory: NodeMemory(memoryBytes: environment.memoryBytes, settings))
         controllers = ControllerLinks(context)
         maintenance = Maintenance(context, replicas: replicas, disks: disks)
         backup = BackupAgent(
@@ -305,6 +303,7 @@ final class NodeServer: LoopService {
         diskSupervisor.maintain(resuming: maintenance.tombstones)
         context.heldReplies.expire(at: now)
         if context.memory.takeDecline() { MemoryWatch.process.trimSoon() }
+        context.memory.divideQueueBytes(among: replicas.elements.count)
         for replica in replicas.elements {
             replica.raft.claimBacklog()
             replica.writes.expire()

@@ -33,9 +33,10 @@ final class ProgramLog {
             || raft.store.state.applied.index >= unknownThrough.index
     }
 
-    /// Whether programs that write must wait for the log or the disk.
+    /// Whether programs that write must wait for the log, the disk or memory.
     var isFull: Bool {
         writes.requests.unloggedBytes >= RequestQueue.unloggedBytesMax / 2
+            || !writes.claim.admits(0, behind: writes.requests.byteCount)
             || !writes.requests.isEmpty
                 && raft.disk.allowance.isUsedUp(
                     unstaged: writes.requests.unloggedBytes, at: raft.context.now)

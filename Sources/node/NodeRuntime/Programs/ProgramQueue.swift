@@ -37,7 +37,8 @@ final class ProgramQueue {
     private let meter: ProgramMeter
     @exclusivity(unchecked) private var timer: EvaluationTimer
     private var jobs: [ProgramJob] = []
-    private var jobBytes = 0
+    private var jobBytes = 0 { didSet { claim.shrink(to: jobBytes) } }
+    private let claim: QueueClaim
     @exclusivity(unchecked) private var order = HoldOrder()
     private var isPolling = false
     private var nextKeepAlive = Instant.origin
@@ -48,6 +49,7 @@ final class ProgramQueue {
     ) {
         (self.raft, context, self.writes) = (raft, raft.context, writes)
         (self.importer, self.intake, self.workers) = (importer, intake, workers)
+        claim = QueueClaim(raft.context)
         timer = EvaluationTimer(cpuClock: intake.vitals.threadClock)
         long = LongPrograms(raft, writes: writes, workers: workers)
         listings = KeyListings(raft, writes: writes, importer: importer)
@@ -88,6 +90,9 @@ final class ProgramQueue {
         guard program.otherShards.isEmpty || transaction != nil else {
             throw DatabaseError(
                 .invalidRequest, "protocol error: only a transaction may use several shards")
+        }
+        guard claim.admits(job.byteCount, behind: jobBytes) else {
+            return raft.respondNotLeader(waiter)
         }
         if let size = program.transfer {
             guard context.formatVersion >= .largeCommits, transaction == nil, job.code != .wait

@@ -5,9 +5,6 @@ import NodeCore
 import ReplicationCore
 
 struct Backlog {
-    /// The bytes that do not count against `NodeMemory`, so that a replica that keeps up never waits for memory.
-    static let unclaimedBytesMax = 16 << 20
-
     /// The progress of replaying the log after a start, if that takes more than one turn.
     private enum Replay { case toCome, underWay, done }
 

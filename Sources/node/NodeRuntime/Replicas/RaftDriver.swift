@@ -127,6 +127,9 @@ final class RaftDriver {
     /// Makes the core track when every voter has stored the log up to `index`.
     func awaitAllVoters(through index: LogIndex) { core.awaitAllVoters(through: index) }
 
+    /// Limits the entries that later compactions keep in memory.
+    func limitRetention(to bytes: Int) { core.retentionShare = bytes }
+
     /// Returns true once per term, as soon as this replica leads and can serve.
     func shouldAnnounceLeadership() -> Bool {
         guard isLeader, store.isRaftGroup, core.canPropose else { return false }
@@ -157,7 +160,7 @@ final class RaftDriver {
     /// Counts the backlog against the node's memory, and records whether it is full. Call it every second, since the
     /// backlog also shrinks while no entries arrive.
     func claimBacklog() {
-        let fits = backlogClaim.set(to: max(0, backlog.byteCount - Backlog.unclaimedBytesMax))
+        let fits = backlogClaim.set(to: max(0, backlog.byteCount - context.memory.queueBytes))
         backlog.isFull = !fits || backlog.byteCount > context.limits.backlogBytesMax
     }
 

@@ -17,6 +17,8 @@ final class WritePipeline {
         .unknownOutcome, "the leader changed before the request completed")
 
     let counter: RequestCounter
+    /// The memory of `requests`.
+    let claim: QueueClaim
     @exclusivity(unchecked) private(set) var requests = RequestQueue()
     /// The keys for which programs wait. Writes from routers to these keys are postponed, so that the programs do not
     /// starve.
@@ -38,6 +40,7 @@ final class WritePipeline {
     init(_ raft: RaftDriver, responder: Responder, sessions: RouterSessions, costs: RequestCosts) {
         (self.raft, store, context) = (raft, raft.store, raft.context)
         (self.responder, self.sessions, self.costs) = (responder, sessions, costs)
+        claim = QueueClaim(raft.context)
         counter = RequestCounter(of: store, costs: costs)
         settledWrites = SettledWrites(isWhole: store.state.applied == LogPosition())
         clock = SequencerClock(node: context.cluster.node)
@@ -55,11 +58,12 @@ final class WritePipeline {
 
     // MARK: Admitting
 
-    /// Whether the disk's log is too far behind to admit `operation`, which its router then retries. Always false if
-    /// the group's queue is empty, or if the write was admitted before and has waited for the former owner of a moving
-    /// shard.
+    /// Whether the log is too far behind, for the disk or the node's memory, to admit `operation`, which its router then
+    /// retries. Always false if the write was admitted before and has waited for the former owner of a moving shard.
     func isLogSaturated(_ operation: ClientOperation) -> Bool {
-        !requests.isEmpty && !operation.flags.contains(.previousImported)
+        guard !operation.flags.contains(.previousImported) else { return false }
+        guard claim.admits(operation.bytes.count, behind: requests.byteCount) else { return true }
+        return !requests.isEmpty
             && raft.disk.allowance.isUsedUp(unstaged: requests.unloggedBytes, at: context.now)
     }
 
@@ -518,6 +522,7 @@ final class WritePipeline {
     /// every second.
     func expire() {
         settledWrites.age(at: context.now)
+        claim.shrink(to: requests.byteCount)
         for response in fullAcks.takeOverdue(at: context.now) { send(response, []) }
         if fullAcks.isBlocked, raft.core.straggler(at: context.now) == nil {
             fullAcks.recordAllVotersPresent()

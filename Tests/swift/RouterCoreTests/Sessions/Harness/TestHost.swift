@@ -37,6 +37,7 @@ final class TestHost: RouterHost {
     /// Shared by the routers of a test. The hub's node leads group 1.
     let hubs: TestHubs
     private(set) var sentFrames: [Bytes] = []
+    private(set) var pieceRequests: [Bytes] = []
     private(set) var tableRequests: [TableRequest] = []
     /// The user of each of `tableRequests`; nil for the router's own.
     private(set) var tableRequestUsers: [String?] = []
@@ -231,11 +232,12 @@ final class TestHost: RouterHost {
         timers.append((now + delay, body))
     }
 
-    /// Its nodes run no scripts, and fetch no pieces.
+    /// Its nodes run no scripts, and neither fetch nor send pieces.
     func send(_ kind: FrameKind, to node: NodeID, _ body: (inout ByteWriter) -> Void) {
-        #expect(kind == .scriptKill)
         var request = ByteWriter()
         body(&request)
+        if kind == .pieceRequest { return pieceRequests.append(request.bytes) }
+        #expect(kind == .scriptKill)
         let outcome = request.bytes.prefix(8) + [0]
         schedule(after: .zero) { [unowned self] in
             outcome.withUnsafeBytes { try! router.receiveKillOutcome(from: node, $0) }
