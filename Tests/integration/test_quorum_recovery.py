@@ -67,7 +67,8 @@ def test_what_the_last_replica_has_is_served(cluster):
     wait_for(lambda: succeed(cluster, "group", "revive", "2", "--yes", "--wait"), 60)
     wait_for(lambda: reconciliation(cluster)["finished"], 60, "the end of the reconciliation")
 
-    assert reconciliation(cluster)["outcome"] == "the groups match the shard map; tables that may lack records: made"
+    assert reconciliation(cluster)["outcome"] == (
+        "the groups match the shard map; table made restarts empty from the first key to the last")
     for table in ("cut", "moved", "joined"):
         assert client.hgetall(table) == RECORDS, table
         assert client.hset(table, mapping=dict.fromkeys("bnz", "new")) == 3

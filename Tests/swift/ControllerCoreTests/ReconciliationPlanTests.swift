@@ -59,6 +59,21 @@ import Testing
         let adoption = NodeCommand.Action.shard(target, .adopt(shard, .range, next: ShardID.none))
         let commands = plan.commands[target] ?? []
         #expect(commands == [adoption])
-        #expect(plan.incomplete == [shard])
+        #expect(plan.incomplete == [shard] && plan.empty == [shard])
+    }
+
+    @Test func aRetainedRangeIsUsedAndOnlyTheRestBeginsEmpty() {
+        var (kept, rest) = (shard, shard)
+        (kept.id, kept.epoch, kept.range.end, rest.range.start) = (.none, Epoch(1), [9], [9])
+        let plan = makePlan(sourceShards: [
+            ShardInventory(
+                shard: kept, partitioning: .range, ownership: .fenced(to: .none, isWhole: true))
+        ])
+        #expect(plan.commands.isEmpty && plan.incomplete == [shard] && plan.empty == [rest])
+        guard case .place(_, let pieces, _)? = plan.change else {
+            Issue.record("the shard is not reassigned")
+            return
+        }
+        #expect(pieces.map { $0.group } == [source, target])
     }
 }

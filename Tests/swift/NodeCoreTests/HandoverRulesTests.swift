@@ -56,6 +56,36 @@ import Testing
         #expect(partial.completeHolders(of: wanted) == nil)
     }
 
+    @Test func aRetainedRangeStaysUntilANeighbourOwnsItAtALaterEpoch() throws {
+        var retained = RetainedRanges()
+        retained.insert(OwnedShard(shard: shard(at: 1, in: source), partitioning: .range))
+        var lower = shard(at: 2, in: source)
+        lower.range.end = [9]
+        retained.remove(lower)
+        var upper = shard(at: 1, in: source)
+        upper.range.start = [9]
+        #expect(retained.covers(upper) && !retained.covers(shard(at: 1, in: source)))
+        let decoded = try ByteReader.decode(retained.encoded) { (reader) throws(DatabaseError) in
+            try RetainedRanges(from: &reader)
+        }
+        #expect(decoded == retained)
+        var removed: [[KeyRange]] = []
+        for command in [create, activate, takeOver] {
+            let neighbour = try state(after: command)
+            removed.append(retained.remove(replacedIn: neighbour).map(\.shard.range))
+        }
+        #expect(removed == [[], [], [upper.range]] && retained.isEmpty)
+    }
+
+    @Test func aReplicaThatFallsBehindRestartsTheRetention() {
+        var clock = RetentionClock()
+        let verdicts = [true, false, true, true].enumerated().map { step, isUpToDate in
+            clock.observe(
+                isUpToDate: isUpToDate, at: .origin + RetentionClock.patience * UInt64(step))
+        }
+        #expect(verdicts == [false, false, false, true])
+    }
+
     @Test func aShardWithinALargeCommitIsNotSalvaged() throws {
         var locked = try state(after: create)
         _ = locked.apply(CommitStep(.begin(nil), of: 7, in: id, Epoch(1)), sequencer: floor)

@@ -88,7 +88,7 @@ import Testing
             batch.delete(key(store, UInt8(random.below(24))))
             switch random.below(10) {
             case 0, 1:
-                try engine.apply(batch, then: drawn)
+                try engine.apply(batch, then: [drawn])
                 try model.apply(batch)
                 try move(drawn, in: model)
             case 2:
@@ -127,12 +127,12 @@ import Testing
         for letter in 0..<10 as Range<UInt8> { batch.put(key(1, letter), [letter]) }
         try engine.apply(batch)
         let before = try records(base, in: .all)
-        try engine.apply(EngineBatch(), then: exchange(2, 5, 1, 2))
-        try engine.apply(EngineBatch(), then: exchange(5, 8, 1, 2))
+        try engine.apply(EngineBatch(), then: [exchange(2, 5, 1, 2)])
+        try engine.apply(EngineBatch(), then: [exchange(5, 8, 1, 2)])
         #expect(engine.map.spans.count == 2, "neighbouring spans are joined")
         #expect(try records(base, in: allStores) == before)
         #expect(try records(engine, in: StorageLayout.range(StoreID(2))).count == 6)
-        try engine.apply(EngineBatch(), then: exchange(2, 8, 2, 1))
+        try engine.apply(EngineBatch(), then: [exchange(2, 8, 2, 1)])
         #expect(engine.map.isEmpty)
         #expect(try records(base, in: .all) == before)
     }
@@ -141,7 +141,7 @@ import Testing
         let engine = try RemappedEngine(base)
         var batch = EngineBatch()
         for letter in 0..<10 as Range<UInt8> { batch.put(key(1, letter), []) }
-        try engine.apply(EngineBatch(), then: exchange(2, 5, 1, 2))
+        try engine.apply(EngineBatch(), then: [exchange(2, 5, 1, 2)])
         try engine.apply(batch)
         var seen: [Bytes] = []
         let stop = try engine.scan(StorageLayout.range(StoreID(1)), passing: 100) { key, _ in
@@ -156,7 +156,7 @@ import Testing
     @Test func aSliceWaitsUntilTheExchangeOfItsRangeIsDurable() throws {
         let engine = try RemappedEngine(base)
         let early = engine.prepareCheckpoint()
-        try engine.apply(EngineBatch(), then: exchange(2, 5, 1, 2))
+        try engine.apply(EngineBatch(), then: [exchange(2, 5, 1, 2)])
         try early()
         let error = #expect(throws: DatabaseError.self) {
             try engine.ingest(slice(1, [3], value: [1]), permit: IngestPermit(), replaces: nil)
@@ -172,14 +172,14 @@ import Testing
         let engine = try RemappedEngine(full)
         full.isFull = true
         #expect(throws: DatabaseError.self) {
-            try engine.apply(EngineBatch(), then: exchange(2, 5, 1, 2))
+            try engine.apply(EngineBatch(), then: [exchange(2, 5, 1, 2)])
         }
         #expect(engine.map.isEmpty)
     }
 
     @Test func aMapThatGivesTwoStoresTheSameRecordsIsRefused() throws {
         let engine = try RemappedEngine(base)
-        try engine.apply(EngineBatch(), then: exchange(2, 5, 1, 2))
+        try engine.apply(EngineBatch(), then: [exchange(2, 5, 1, 2)])
         var batch = EngineBatch()
         batch.delete(engine.map.spans[0].recordKey)
         try base.apply(batch)

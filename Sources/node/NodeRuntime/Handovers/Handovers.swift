@@ -4,10 +4,11 @@ import ReplicationCore
 import ShardCore
 import SystemdSupport
 
-/// The interface through which `Handovers` makes a replica postpone applying its next log entry.
+/// What `Handovers` needs of its replica.
 protocol HandoverReplica: HostedReplica {
     var backlog: Backlog { get }
     func applyLater(after delay: Nanoseconds)
+    func watchRetainedRanges()
 }
 
 /// Orders a replica's steps of a handover with those of the other group's replica on the same engine, its *neighbour*
@@ -23,8 +24,10 @@ final class Handovers {
         case take(from: ReplicaStore)
         /// Releases a shard whose records the target's replica has already taken, so that there is nothing to delete.
         case releaseEmpty
-        /// Takes the records that the source's replica has, although an unsafe quorum recovery has lost the source's
-        /// fence.
+        /// Releases a shard but retains its records, because the target's replica must get them from a snapshot.
+        case releaseRetaining(OwnedShard)
+        /// Takes the records that the source's replica has, although it never applied the fence or has only
+        /// retained them. After an unsafe quorum recovery there are no better ones.
         case salvage(from: ReplicaStore)
         /// Refuses the command, because after an unsafe quorum recovery it would hide or delete the best surviving
         /// records.
@@ -43,6 +46,8 @@ final class Handovers {
     private var sourceLogEnd: LogIndex?
     /// Whether this replica cannot apply a handover step that its group has committed, and so needs a snapshot.
     private(set) var isStranded = false
+    /// Nil unless the store's retained ranges are being reviewed.
+    var retention: RetentionClock?
 
     init(
         _ replica: any HandoverReplica, _ context: NodeContext, snapshots: SnapshotTransfers,
@@ -53,6 +58,13 @@ final class Handovers {
     }
 
     private var store: ReplicaStore { replica.store }
+
+    /// Whether the replica's next entry is a handover step that it cannot apply yet.
+    var isWaiting: Bool { wait != nil }
+
+    /// Whether the replica is stranded and follows a leader, which can send it a snapshot. Without a leader it is a
+    /// survivor like any other, from which its group can be recovered.
+    var awaitsSnapshot: Bool { isStranded && !replica.isLeader && replica.core.leader != .none }
 
     /// Whether the replica will apply its next entries one by one, and not skip them with a snapshot.
     private var isFollowingLog: Bool { !replica.isFailed && !snapshots.isReceiving }
@@ -119,7 +131,11 @@ final class Handovers {
         switch plan {
         case .plain: store.apply(command, sequencer, waiter)
         case .take(let source): takeOver(command, from: source, sequencer, waiter)
-        case .releaseEmpty: store.applyEmptyRelease(command, sequencer, waiter)
+        case .releaseEmpty: store.applyReleaseInPlace(command, sequencer, waiter)
+        case .releaseRetaining(let held):
+            store.applyReleaseInPlace(command, sequencer, waiter)
+            store.changes.contents.retained.insert(held)
+            replica.watchRetainedRanges()
         case .salvage(let source):
             becomeSuspect(for: command)
             takeOver(command, from: source, sequencer, waiter)
@@ -158,6 +174,7 @@ final class Handovers {
         if source.isFollowingLog, source.store.state.applied.index < sourceLogEnd ?? end {
             return nil
         }
+        if source.store.retained.covers(shard) { return .salvage(from: source.store) }
         guard let holders = source.store.state.completeHolders(of: shard) else { return .refuse }
         for held in holders where try source.store.hasGivenAway(held) { return .refuse }
         return .salvage(from: source.store)
@@ -166,6 +183,7 @@ final class Handovers {
     private func planRelease(of shard: ShardID) throws(DatabaseError) -> Plan? {
         guard let held = store.state.shards[shard] else { return .plain }
         guard try isAwaited(held) else {
+            if retainsRanges, try isOnlyCopy(held) { return .releaseRetaining(held) }
             return try store.hasGivenAway(held) ? .releaseEmpty : .plain
         }
         // Its turn for a resync may never come, and this group must not stop for it.
@@ -226,6 +244,7 @@ final class Handovers {
             "\(cause): the replica needs a snapshot",
             [LogField("group", replica.group), LogField("shard", shard)])
         snapshots.willNeedResync()
+        context.reportSoon()
     }
 
     private func keepWaiting() {
@@ -250,8 +269,28 @@ final class Handovers {
     func frozenShard(alsoIn state: GroupState) throws(DatabaseError) -> Shard? {
         // An upgrade that is not finalized can be rolled back to a release that knows no exchanges.
         guard !store.isSuspect, context.formatVersion >= .handovers else { return nil }
-        return try awaitedShards().first { state.shards[$0.shard.id] == $0 }?.shard
+        for held in store.state.shards.elements where state.shards[held.shard.id] == held {
+            if try isOnlyCopy(held) { return held.shard }
+        }
+        return nil
     }
+
+    /// Returns the ranges whose records this replica must retain when it installs a snapshot with `state`. They have
+    /// left the group, perhaps by a handover that the target's replica on this disk has missed.
+    func rangesToRetain(beside state: GroupState) throws(DatabaseError) -> RetainedRanges {
+        // An empty state means that the replica drops its records to make space.
+        guard retainsRanges, state.applied.index != .none else { return RetainedRanges() }
+        var ranges = try store.ranges(missingFrom: state)
+        let map = context.cluster.map
+        guard map.revision != .none else { return ranges }
+        for part in ranges.parts
+        where map.tables[part.shard.table]?.state ?? .dropping == .dropping {
+            ranges.remove(part.shard)
+        }
+        return ranges
+    }
+
+    private var retainsRanges: Bool { context.formatVersion >= .retainedRanges }
 
     /// Returns whether this replica's removal should wait until the target's replica on the same engine has taken a
     /// shard's records from it. The wait is bounded, because that replica may have been replaced too.
@@ -271,8 +310,14 @@ final class Handovers {
     /// Returns whether the target's replica on the same engine may yet take the records of this fenced shard from this
     /// replica.
     private func isAwaited(_ held: OwnedShard) throws(DatabaseError) -> Bool {
+        guard neighbour(receiving: held)?.isFollowingLog == true else { return false }
+        return try isOnlyCopy(held)
+    }
+
+    /// Returns whether this replica has the records of this fenced shard, and the target's replica on the same engine
+    /// does not have them yet.
+    private func isOnlyCopy(_ held: OwnedShard) throws(DatabaseError) -> Bool {
         guard let target = neighbour(receiving: held),
-            target.isFollowingLog,
             !target.store.state.hasPassed(held.shard.epoch, of: held.shard.id)
         else { return false }
         return try store.frozenEpoch(of: held.shard.id) == held.shard.epoch

@@ -56,11 +56,12 @@ final class RemappedEngine: StorageEngine {
         try base.apply(translated)
     }
 
-    /// Applies the batch and then makes the exchange, in one atomic write.
-    func apply(_ batch: EngineBatch, then exchange: Exchange) throws(DatabaseError) {
-        let (one, other) = exchange.stores
+    /// Applies the batch and then makes the exchanges, in one atomic write.
+    func apply(_ batch: EngineBatch, then exchanges: [Exchange]) throws(DatabaseError) {
         var next = map
-        next.exchange(exchange.range, between: one, and: other)
+        for exchange in exchanges {
+            next.exchange(exchange.range, between: exchange.stores.0, and: exchange.stores.1)
+        }
         map.translate(batch, into: &translated)
         let (old, new) = (Set(map.spans), Set(next.spans))
         for span in map.spans where !new.contains(span) { translated.delete(span.recordKey) }
@@ -73,7 +74,10 @@ final class RemappedEngine: StorageEngine {
             shared.map = next
             shared.exchangeCount += 1
             let number = shared.exchangeCount
-            shared.volatile += [one, other].map { (exchange.range.inStore($0), number) }
+            for exchange in exchanges {
+                let (one, other) = exchange.stores
+                shared.volatile += [one, other].map { (exchange.range.inStore($0), number) }
+            }
         }
     }
 

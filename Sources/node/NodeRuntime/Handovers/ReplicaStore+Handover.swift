@@ -34,9 +34,7 @@ extension ReplicaStore {
     func updateFrozenMark(from before: OwnedShard?, to after: OwnedShard?) {
         guard changes.allowsHandovers, let before, before != after else { return }
         if before.phase == .owned, let after, after.isFenced {
-            mark(
-                StorageLayout.frozenKey(changes.contents.id, after.shard.id),
-                with: after.shard.epoch)
+            markFrozen(after.shard)
         } else if before.isFenced {
             changes.marks.append((StorageLayout.frozenKey(id, before.shard.id), nil))
             changes.marks.append((StorageLayout.givenKey(id, before.shard.id), nil))
@@ -55,27 +53,60 @@ extension ReplicaStore {
         {
             mark(StorageLayout.givenKey(source.id, held.shard.id), with: held.shard.epoch)
         }
+        var retained = source.retained
+        if !retained.remove(owned.shard).isEmpty { giver = (source, retained) }
         if source.sweeps.contains(where: range.inStore(source.id).overlaps) {
             changes.contents.sweeps.append(range.inStore(id))
         }
     }
 
-    /// Makes the batch that installs a snapshot move this store's records of `shard` into the new store, instead of
-    /// losing them. The shard must be fenced both here and in the snapshot.
-    func keepFrozenRecords(of shard: Shard) {
-        let new = changes.contents.id
-        changes.exchange = RemappedEngine.Exchange(
-            range: StorageLayout.range(id, shard.table, shard.range).withoutStore, stores: (id, new)
-        )
-        mark(StorageLayout.frozenKey(new, shard.id), with: shard.epoch)
+    /// Makes the batch record that the store has all records of this fenced shard.
+    func markFrozen(_ shard: Shard) {
+        mark(StorageLayout.frozenKey(changes.contents.id, shard.id), with: shard.epoch)
     }
 
-    /// Applies the release of a shard whose records were handed over, without scheduling its range for garbage
-    /// collection. The range is empty, so collecting it would rewrite the table files around it for no gain.
-    func applyEmptyRelease(_ command: LogCommand, _ sequencer: Sequencer, _ waiter: Waiter?) {
+    /// Applies the release of a shard without scheduling its range for garbage collection. Either its records are
+    /// retained, or they were handed over, and collecting the empty range would rewrite the table files around it.
+    func applyReleaseInPlace(_ command: LogCommand, _ sequencer: Sequencer, _ waiter: Waiter?) {
         let garbage = changes.contents.garbage
         apply(command, sequencer, waiter)
         changes.contents.garbage = garbage
+    }
+
+    // MARK: Retained ranges
+
+    /// Returns the ranges of which this store has all records, and for which a snapshot with `next` has no shard.
+    func ranges(missingFrom next: GroupState) throws(DatabaseError) -> RetainedRanges {
+        var missing = retained
+        for held in state.shards.elements where !held.isLocked {
+            let frozenAt = try frozenEpoch(of: held.shard.id)
+            if held.phase == .owned || frozenAt == held.shard.epoch { missing.insert(held) }
+        }
+        for held in next.shards.elements { missing.remove(held.shard) }
+        return missing
+    }
+
+    /// Makes the batch delete what is left in the range of `gained`, which the group gains by `command`. An adoption
+    /// after an unsafe quorum recovery keeps retained records instead. Other replicas may lack those, so the group must
+    /// then resync.
+    func prepareRange(of gained: OwnedShard, for command: LogCommand) {
+        let found = changes.contents.retained.remove(gained.shard)
+        guard case .shard(.adopt) = command, !found.isEmpty else { return clear(range(of: gained)) }
+        changes.contents.isSuspect = true
+        sizes.invalidate(range(of: gained))
+        for gap in range(of: gained).without(found.map { range(of: $0) }) { clear(gap) }
+    }
+
+    /// Turns retained ranges into garbage, in a batch of its own.
+    func discardRetained(_ parts: [OwnedShard]) throws(DatabaseError) {
+        begin()
+        for part in parts {
+            let keys = range(of: part)
+            changes.contents.retained.remove(part.shard)
+            changes.contents.garbage.append(keys)
+        }
+        changes.changedState = true
+        try commit()
     }
 
     private func mark(_ key: Bytes, with epoch: Epoch) {

@@ -17,6 +17,7 @@ struct StoreContents {
     var isSuspect = false
     /// What is known about the shard copies into this store that lets them skip work.
     var importHints = ImportHints()
+    var retained = RetainedRanges()
 }
 
 /// The records of one replica and the state of its group. No other type writes to them. Its properties reflect what the
@@ -49,6 +50,8 @@ final class ReplicaStore {
     var sizes = StoreSizes()
     /// What the page sweep has to do in each shard of a Redis database; empty unless the replica leads.
     var pageBacklogs = PageBacklogs()
+    /// The store from which the open batch takes retained records, and the ranges that it retains afterwards.
+    @exclusivity(unchecked) var giver: (store: ReplicaStore, retained: RetainedRanges)?
 
     /// Wraps a store that exists in the engine, or that `create` is about to write. It does not access the engine.
     init(
@@ -73,6 +76,7 @@ final class ReplicaStore {
     var garbage: [KeyRange] { contents.garbage }
     var sweeps: [KeyRange] { contents.sweeps }
     var isSuspect: Bool { contents.isSuspect }
+    var retained: RetainedRanges { contents.retained }
     /// Whether the replica is a member of a Raft group. False for a replica of a quorum table (`RangeStore`), which is
     /// the only member and the leader of its own log.
     var isRaftGroup: Bool { ranges == nil }
@@ -110,12 +114,14 @@ final class ReplicaStore {
     /// Opens a batch. Writes go to `changes`, and take effect only with `commit`.
     func begin() {
         changes.begin(contents)
+        giver = nil
         ranges?.beginBatch()
     }
 
     /// Writes `changes` to the engine in one batch, and updates the store's properties. If that fails, the store is
-    /// unchanged.
-    func commit() throws(DatabaseError) {
+    /// unchanged. The ranges in `carried`, whose keys have no store ID, move from this store into the one that the
+    /// batch installs.
+    func commit(carrying carried: [KeyRange] = []) throws(DatabaseError) {
         let next = changes.contents
         if let journal, next.state.applied != contents.state.applied, !changes.entersCatalog {
             journal.append(to: changes, after: contents.state.applied)
@@ -144,6 +150,7 @@ final class ReplicaStore {
             } else if !contents.importHints.stored.isEmpty {
                 changes.batch.delete(StorageLayout.importHintsKey(next.id))
             }
+            if !next.retained.isEmpty || !retained.isEmpty { put(next.retained, of: next.id) }
         } else if changes.movedCursor {
             put(StorageLayout.cursorsKey(next.id)) { next.state.encodeCursors(into: &$0) }
         }
@@ -155,11 +162,16 @@ final class ReplicaStore {
             if let value { changes.batch.put(key, value) } else { changes.batch.delete(key) }
         }
         if !pageBacklogs.isEmpty { queueDroppedCollections() }
+        if let giver { put(giver.retained, of: giver.store.id) }
         if let exchange = changes.exchange {
-            try engine.apply(changes.batch, then: exchange)
+            try engine.apply(changes.batch, then: [exchange])
+        } else if !carried.isEmpty {
+            let stores = (id, next.id)
+            try engine.apply(changes.batch, then: carried.map { .init(range: $0, stores: stores) })
         } else if !changes.batch.isEmpty {
             try engine.apply(changes.batch)
         }
+        if let taken = giver.take() { taken.store.contents.retained = taken.retained }
         ranges?.didCommit()
         sizes.record(changes)
         readers.didCommit(changes)
@@ -176,6 +188,15 @@ final class ReplicaStore {
         changes.batch.put(key, writer.bytes)
     }
 
+    private func put(_ retained: RetainedRanges, of store: StoreID) {
+        let key = StorageLayout.retainedKey(store)
+        if retained.isEmpty {
+            changes.batch.delete(key)
+        } else {
+            changes.batch.put(key, retained.encoded)
+        }
+    }
+
     // MARK: Creating and replacing
 
     /// Writes a new replica's state and catalog entry. Whatever an unfinished earlier use left in the store is deleted.
@@ -188,8 +209,11 @@ final class ReplicaStore {
     }
 
     /// Switches to the store of a completely received snapshot. The old store's records become garbage, except for the
-    /// records of `frozen`, a shard that is being handed over to another group.
-    func install(_ snapshot: StoreContents, keeping frozen: Shard? = nil) throws(DatabaseError) {
+    /// records of `frozen`, a shard that is being handed over to another group, and those of `retained`.
+    func install(
+        _ snapshot: StoreContents, keeping frozen: Shard? = nil,
+        retaining retained: RetainedRanges = RetainedRanges()
+    ) throws(DatabaseError) {
         // The snapshot may contain writes that the watches have not seen.
         absenceWatches = AbsenceWatches()
         begin()
@@ -197,8 +221,13 @@ final class ReplicaStore {
         changes.contents.garbage = garbage + [StorageLayout.range(id)] + snapshot.garbage
         // The position is recorded in case the process ends before the log records the snapshot.
         enterCatalog(after: snapshot.state.applied)
-        if let frozen { keepFrozenRecords(of: frozen) }
-        try commit()
+        changes.contents.retained = retained
+        var kept = retained.parts.map(\.shard)
+        if let frozen {
+            markFrozen(frozen)
+            kept.append(frozen)
+        }
+        try commit(carrying: kept.map { StorageLayout.range(id, $0.table, $0.range).withoutStore })
         journal = nil
     }
 

@@ -128,7 +128,10 @@ extension GroupReplica: SnapshotSending, SnapshotReceiving {
         pushedSnapshots?.willSwitchStore()
         snapshots.willSwitchStore()
         shardTransfers.reset()
-        try store.install(contents, keeping: try handovers.frozenShard(alsoIn: contents.state))
+        let frozen = try handovers.frozenShard(alsoIn: contents.state)
+        let retained = try handovers.rangesToRetain(beside: contents.state)
+        try store.install(contents, keeping: frozen, retaining: retained)
+        if !retained.isEmpty { watchRetainedRanges() }
         handovers.stopWaiting()
         writes.settledWrites = SettledWrites(isWhole: false)
         applier.mark = .zero

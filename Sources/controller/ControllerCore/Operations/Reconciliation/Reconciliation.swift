@@ -21,7 +21,7 @@ struct Reconciliation: OperationMachine {
         var askAgainAt: Instant
     }
 
-    /// Once the operation's outcome text has this size, no more table names are added to it.
+    /// Once the operation's outcome text has this size, no more losses are added to it.
     private static let outcomeBytesMax = 1_000
 
     /// Tables from this ID on were created after the last recovery. It is nil until the first round.
@@ -33,8 +33,8 @@ struct Reconciliation: OperationMachine {
     /// The shards that were found in the group to which the cluster map assigns them, at the map's epoch or a later
     /// one, since the last recovery.
     private(set) var sound: Set<ShardID> = []
-    /// The tables that were already logged as possibly lacking records.
-    private var incomplete: Set<TableID> = []
+    /// The descriptions of the losses that were already logged.
+    private var losses: Set<String> = []
     /// The tables whose names have been reserved in `_keys` again since the last recovery.
     private var claimed: Set<TableID> = []
     private var awaitedClaims: [TableID] = []
@@ -83,7 +83,7 @@ struct Reconciliation: OperationMachine {
         settled = Set(held.map(\.id)).subtracting(plan.unsettled)
         sound = plan.sound
         var record = operation.record
-        actions += reportLosses(plan.incomplete, in: &record, tables: cluster.tables)
+        actions += reportLosses(of: plan, in: &record, tables: cluster.tables)
         // The losses are stored first, because nothing shows them once a shard is adopted.
         guard record.outcome == operation.record.outcome else {
             return actions + [.store(OperationChange(record: record))]
@@ -101,8 +101,8 @@ struct Reconciliation: OperationMachine {
         actions += claimNames(of: unclaimed, in: cluster, now: now)
         let claim = unclaimed?.first.map { "the name of table \($0.name) is being reserved" }
         guard let wait = plan.wait ?? claim else {
-            let losses = record.outcome.isEmpty ? "" : "; \(record.outcome)"
-            return actions + [.end(record, as: .done, "the groups match the shard map" + losses)]
+            let lost = record.outcome.isEmpty ? "" : "; \(record.outcome)"
+            return actions + [.end(record, as: .done, "the groups match the shard map" + lost)]
         }
         planAgainAt = now + cluster.settings.commandTimeout
         return actions + [.note(wait)]
@@ -135,26 +135,37 @@ struct Reconciliation: OperationMachine {
         return listings.elements.map { .forgetCommands(about: .group($0.group)) } + requests
     }
 
-    /// Logs, once per table, that the tables of these shards may lack records, and adds their names to the record's
-    /// outcome.
+    /// Logs each range that restarts empty and each other table that may lack records, once, and adds them to the
+    /// record's outcome.
     private mutating func reportLosses(
-        _ shards: [Shard], in record: inout OperationRecord, tables: Tables
+        of plan: ReconciliationPlan, in record: inout OperationRecord, tables: Tables
     ) -> [OperationAction] {
         var actions: [OperationAction] = []
-        for shard in shards where incomplete.insert(shard.table).inserted {
-            let name = tables[shard.table]?.name ?? ""
-            actions.append(
-                .log(
-                    "operation \(record.id): table \(name) may lack records: no group has all of shard \(shard.id)",
-                    .plain(.operationProgress), group: shard.group, shard: shard.id))
-            guard record.outcome.utf8.count < Self.outcomeBytesMax else { continue }
-            record.outcome +=
-                (record.outcome.isEmpty ? "tables that may lack records: " : ", ") + name
-            if record.outcome.utf8.count >= Self.outcomeBytesMax {
-                record.outcome += " and maybe more"
+        for shard in plan.incomplete {
+            let gaps = plan.empty.filter { $0.id == shard.id }
+            var fates = gaps.map { "restarts empty " + Self.describeKeys(of: $0, tables) }
+            if gaps.map(\.range) != [shard.range] { fates.append("may lack records") }
+            for fate in fates {
+                let loss = "table \(tables[shard.table]?.name ?? "") \(fate)"
+                guard losses.insert(loss).inserted else { continue }
+                actions.append(
+                    .log(
+                        "operation \(record.id): \(loss): no group has all of shard \(shard.id)",
+                        .plain(.operationProgress), group: shard.group, shard: shard.id))
+                guard record.outcome.utf8.count < Self.outcomeBytesMax else { continue }
+                record.outcome += (record.outcome.isEmpty ? "" : "; ") + loss
+                if record.outcome.utf8.count >= Self.outcomeBytesMax {
+                    record.outcome += "; the events may list more"
+                }
             }
         }
         return actions
+    }
+
+    private static func describeKeys(of shard: Shard, _ tables: Tables) -> String {
+        func quote(_ key: Bytes) -> String { "'\(tables.keyText(key, of: shard.table))'" }
+        let start = shard.range.start.isEmpty ? "the first key" : quote(shard.range.start)
+        return "from \(start) " + (shard.range.end.map { "up to \(quote($0))" } ?? "to the last")
     }
 
     private func changeMap(

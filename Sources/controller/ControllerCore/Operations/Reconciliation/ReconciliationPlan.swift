@@ -28,6 +28,9 @@ struct ReconciliationPlan {
         var shard: Shard { inventory.shard }
         /// Whether the group accepts writes for the shard.
         var isLive: Bool { inventory.isServing && !inventory.isRestoring }
+        /// Whether these are records that the leader's disk has kept of a range that left the group. They may be
+        /// outdated, and the node deletes them itself.
+        var isRetained: Bool { shard.id == .none }
         /// The priority of this copy where two groups hold the same keys: complete copies first, then higher epochs.
         var rank: (Int, Epoch) { (inventory.sourceGroup == nil ? 1 : 0, shard.epoch) }
     }
@@ -41,6 +44,8 @@ struct ReconciliationPlan {
     private(set) var commands = SortedRecords<GroupID, [NodeCommand.Action]>()
     /// The shards that stay in service although some of their records are lost.
     private(set) var incomplete: [Shard] = []
+    /// The parts of `incomplete` shards of which no group has any record.
+    private(set) var empty: [Shard] = []
     /// The shards for which another group may have written outdated records to the data backup.
     private(set) var contested: [Shard] = []
     /// The groups that still hold outdated shards, which could disturb the commands of other operations.
@@ -148,8 +153,16 @@ struct ReconciliationPlan {
         let isComplete = shard.range.without(whole.map(\.shard.range)).isEmpty
         guard isComplete || silent.isEmpty else { return }
         guard !hasSilentFormerCopy(shard) else { return }
-        if !isComplete || holders.contains(where: { losesWrites($0, to: whole) }) {
+        let replicated = whole.filter { !$0.isRetained }
+        if !shard.range.without(replicated.map(\.shard.range)).isEmpty
+            || holders.contains(where: { losesWrites($0, to: whole) || outranks($0, replicated) })
+        {
             incomplete.append(shard)
+        }
+        for gap in shard.range.without(holders.map(\.shard.range)) {
+            var part = shard
+            part.range = gap
+            empty.append(part)
         }
         let pieces = pieces(of: shard, holders)
         let newest = holders.map(\.shard.epoch).max() ?? .none
@@ -165,6 +178,11 @@ struct ReconciliationPlan {
         cluster.pendingDeletions.former.elements.map(\.record).contains {
             silent.contains($0.group) && $0.table == shard.table && $0.range.overlaps(shard.range)
         }
+    }
+
+    /// Whether `one` is a retained range that is newer than one of the `replicated` copies.
+    private func outranks(_ one: Held, _ replicated: [Held]) -> Bool {
+        one.isRetained && replicated.contains { $0.shard.epoch <= one.shard.epoch }
     }
 
     /// Whether `one` is an unfinished copy whose writes are lost, because no complete copy in `whole` with a later
@@ -288,6 +306,7 @@ struct ReconciliationPlan {
     /// Deletes a group's copy of a shard if it is certainly outdated: its table is dropped, or all its keys are held
     /// elsewhere at later epochs.
     private mutating func dropIfOutdated(_ one: Held) {
+        guard !one.isRetained else { return }
         var shard = one.shard
         shard.group = one.group
         guard let table = cluster.tables[shard.table], table.state != .dropping else {
