@@ -101,6 +101,8 @@ public enum StorageLayout {
     public static func suspectKey(_ store: StoreID) -> Bytes { stateKey(store, "d") }
     /// The key of the store's encoded `ImportHints`, which is absent if there are none.
     public static func importHintsKey(_ store: StoreID) -> Bytes { stateKey(store, "i") }
+    /// The key of the store's encoded `RetainedRanges`, which is absent if there are none. From format version 8.
+    public static func retainedKey(_ store: StoreID) -> Bytes { stateKey(store, "l") }
 
     /// Returns the key that marks a fenced shard whose records can be handed over: this store applied the fence itself,
     /// and still has the records.

@@ -129,7 +129,8 @@ final class CommandRunner {
         case .listShards(let group):
             // Without the lease, a deposed leader could report an old state.
             let replica = try leader(of: group) { $0.core.canServeReads(at: context.now) }
-            controllers.finish(waiter, error: nil, shards: replica.store.state.inventories)
+            let shards = replica.store.state.inventories + replica.store.retained.inventories
+            controllers.finish(waiter, error: nil, shards: shards)
         case .checkSplit(let group, let shard):
             try leader(of: group).programs.log.checkSplit(of: shard)
             controllers.finish(waiter, error: nil)

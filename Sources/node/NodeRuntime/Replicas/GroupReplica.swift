@@ -63,6 +63,7 @@ final class GroupReplica: HandoverReplica, ImportingReplica {
             workers: services.programWorkers)
         applier = LogApplier(raft, writes: writes, records: records, intake: intake)
         records.didFindDamage = { [weak self] in self?.stop(because: "a record is damaged") }
+        if !store.retained.isEmpty { watchRetainedRanges() }
     }
 
     /// The replica's Raft state machine. It is borrowed, because a copy would retain each of its arrays.

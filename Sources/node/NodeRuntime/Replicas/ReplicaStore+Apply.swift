@@ -310,7 +310,7 @@ extension ReplicaStore {
             }
             // The records are deleted little by little.
             if let removed = effect.garbage { changes.contents.garbage.append(range(of: removed)) }
-            for cleared in effect.cleared { clear(range(of: cleared)) }
+            for cleared in effect.cleared { prepareRange(of: cleared, for: command) }
             // An adopted shard may include parts of others.
             if let finished = effect.finished,
                 effect.restored != nil

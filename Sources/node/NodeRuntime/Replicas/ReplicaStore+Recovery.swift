@@ -40,6 +40,11 @@ extension ReplicaStore {
                 try ImportHints(from: &reader)
             }
         }
+        if let retained = try engine.value(of: StorageLayout.retainedKey(id)) {
+            contents.retained = try ByteReader.decode(retained) { (reader) throws(DatabaseError) in
+                try RetainedRanges(from: &reader)
+            }
+        }
         contents.isSuspect = try engine.value(of: StorageLayout.suspectKey(id)) != nil
         self.init(
             group, replica, contents, in: engine, engineKind, changes: changes,

@@ -220,7 +220,9 @@ extension GroupReplica {
             }
         var report = ReplicaReport(
             group: group, replica: id, role: isRaftGroup ? role : .leaderless,
-            state: isFailed ? .failed : snapshots.isReceiving ? .restoring : .active,
+            state: isFailed
+                ? .failed
+                : snapshots.isReceiving || handovers.awaitsSnapshot ? .restoring : .active,
             term: core.term, lastTerm: core.lastPosition.term,
             lastIndex: core.lastPosition.index, commit: core.commit,
             applied: store.state.applied.index, leader: core.leader,

@@ -42,7 +42,7 @@ enum HandoverCheck {
             try? engine.base.apply(batch)
         case .orphanedSpan:
             let unused = StoreID(1 << 20)
-            try? engine.apply(batch, then: .init(range: exchange.range, stores: (target, unused)))
+            try? engine.apply(batch, then: [.init(range: exchange.range, stores: (target, unused))])
         default: break
         }
     }
