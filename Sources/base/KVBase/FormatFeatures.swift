@@ -151,7 +151,7 @@ extension FormatVersion {
     /// The first format version in which scan cursors have at most 14 digits.
     @inlinable public static var shortCursors: Self { .eighth }
     /// The first format version in which routers mark the retry of a blocked command.
-    @inlinable public static var markedReads: Self { .eighth }
+    @inlinable public static var markedRetries: Self { .eighth }
     /// The first format version in which routers report lost messages of committed writes to the pub/sub hub.
     @inlinable public static var lossReports: Self { .eighth }
     /// The first format version in which each log entry carries the time against which it checks expiry.
@@ -160,6 +160,8 @@ extension FormatVersion {
     @inlinable public static var witnesses: Self { .eighth }
     /// The first format version in which the controller compares replicas by itself, and replaces those that differ.
     @inlinable public static var replicaComparisons: Self { .eighth }
+    /// The first format version in which a store keeps the records of a range until its disk has their replacement.
+    @inlinable public static var retainedRanges: Self { .eighth }
     /// The first format version in which nodes keep copies of the metadata.
     @inlinable public static var metadataCopies: Self { .eighth }
 }

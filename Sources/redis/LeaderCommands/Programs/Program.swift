@@ -100,7 +100,7 @@ public struct Program: Sendable {
     /// If nil, the leader delays its response while the command waits.
     public var registration: UInt64?
     /// Whether the only command has blocked before, so that it keeps waiting while its keys have another type. Needs
-    /// `FormatVersion.markedReads`.
+    /// `FormatVersion.markedRetries`.
     public var isRetry = false
     /// The commands, encoded in RESP.
     public var commands: Bytes = []

@@ -62,7 +62,7 @@ struct BlockedCommand {
     func prepare(
         _ program: inout Program, key: Bytes, in database: DatabaseID, at location: ShardLocation
     ) {
-        program.isRetry = timeoutReply != nil && router.formatVersion >= .markedReads
+        program.isRetry = timeoutReply != nil && router.formatVersion >= .markedRetries
         guard isWaiting else { return }
         // A held wait must end before its request does.
         let held = min(
