@@ -12,6 +12,8 @@ pytestmark = [pytest.mark.fault, pytest.mark.rules("repair")]
 
 #: Replicas elect by themselves after 3 s at the latest.
 ELECTIONS = 4
+#: Witnesses store what they have heard every 2 s.
+WITNESSED = 3
 
 
 def empty(directory):
@@ -52,7 +54,7 @@ def cluster(fresh_cluster):
 
 
 def write_and_be_heard(cluster):
-    """The controller hears of the write with the leader's next heartbeat, of which there is one every 150 ms."""
+    """Nodes tell the controller every 150 ms how far their logs have come."""
     cluster.redis().hset("t", "new", "2")
     time.sleep(0.5)
 
@@ -73,6 +75,40 @@ def revive_all(cluster):
 
 def advice(cluster):
     return " ".join(one["advice"] for one in cluster.json("doctor")["findings"] if one["code"] == "RK010")
+
+
+def test_a_rollback_is_detected_after_a_power_failure(cluster):
+    keeper, victim, laggard = (one["node"] for one in cluster.group_of("t")["replicas"])
+    cluster.kill(laggard)
+    with older_disk(cluster, victim):
+        cluster.redis(timeout=30).hset("t", "new", "2")
+        time.sleep(WITNESSED)
+        cluster.kill("controller-1", keeper)
+    start_without_leaders(cluster, "controller-1", victim, laggard)
+    assert not cluster.group_of("t")["leader"]
+    cluster.start(keeper)
+    assert wait_for(lambda: cluster.redis().hgetall("t"), 30, "the table") == {b"old": b"1", b"new": b"2"}
+
+
+def test_a_controller_with_older_metadata_halts_until_it_is_recovered(cluster):
+    with older_disk(cluster, "controller-1"):
+        cluster.redis().execute_command("KV.CREATE", "later")
+        cluster.redis().hset("later", "k", "v")
+        time.sleep(0.5)
+    cluster.kvctl("playground", "start", "controller-1", "--timeout", "1s")
+
+    def status():
+        result = cluster.kvctl("status")
+        return result.stdout + result.stderr
+
+    wait_for(lambda: "the metadata has gone back in time" in status(), what="the reason")
+    assert "kvctl metadata recover" in status()
+    cluster.kill("controller-1")
+    shutil.rmtree(cluster.directory / "controller-1" / "data")
+    result = cluster.kvctl("metadata", "recover")
+    assert result.returncode == 0, result.stdout + result.stderr
+    cluster.start("controller-1")
+    assert wait_for(lambda: cluster.redis().hget("later", "k"), 30, "the table") == b"v"
 
 
 def test_what_two_nodes_had_is_waited_for(cluster):

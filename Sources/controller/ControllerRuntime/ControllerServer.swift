@@ -317,7 +317,9 @@ final class ControllerServer: LoopService {
             election.resigned(
                 DatabaseError(.fenced, "\(holder) holds the active controller's lease"))
         case .resign(let error): election.resigned(error)
-        case .halt(let error): election.halt(error)
+        case .halt(let error):
+            metrics.isOutdated.set(1)
+            election.halt(error)
         case .admit(let connection, let admission):
             sessions[connection]?.connection.send(.registered) { admission.encode(into: &$0) }
         case .reject(let connection, let error): sessions[connection]?.connection.close(error)

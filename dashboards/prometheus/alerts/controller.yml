@@ -249,14 +249,14 @@ groups:
           runbook_url: "{{ $externalLabels.runbooks }}/KVMetadataStoreDown.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ with $labels.cluster }}?var-cluster={{ urlquery . }}{{ end }}{{ end }}"
       - alert: KVMetadataWentBack
-        expr: kvcontroller_etcd_history_lost == 1
+        expr: kvcontroller_metadata_outdated == 1 or kvcontroller_etcd_history_lost == 1
         keep_firing_for: 5m
         labels:
           severity: critical
         annotations:
-          summary: "Metadata in etcd was rolled back or lost"
+          summary: "The metadata was rolled back or lost"
           description: >-
-            {{ $labels.instance }} found stale or missing metadata in etcd and stays inactive. Reads and
+            {{ $labels.instance }} found stale or missing metadata and stays inactive. Reads and
             writes continue; table creation, moves and repair need a metadata restore.
           runbook_url: "{{ $externalLabels.runbooks }}/KVMetadataWentBack.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ with $labels.cluster }}?var-cluster={{ urlquery . }}{{ end }}{{ end }}"

@@ -498,6 +498,17 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="KVMetadataWentBack", alertstate="firing", severity="critical", instance="controller-1", job="kvcontrollerd"}'
             value: 1
+  - name: KVMetadataWentBack fires when nodes have seen newer metadata
+    interval: 1m
+    input_series:
+      - series: 'kvcontroller_metadata_outdated{job="kvcontrollerd", instance="controller-1"}'
+        values: '0 1x2'
+    promql_expr_test:
+      - expr: 'ALERTS{alertname="KVMetadataWentBack", alertstate="firing"}'
+        eval_time: 3m
+        exp_samples:
+          - labels: 'ALERTS{alertname="KVMetadataWentBack", alertstate="firing", severity="critical", instance="controller-1", job="kvcontrollerd"}'
+            value: 1
   - name: KVMetadataWentBack is quiet
     interval: 1m
     input_series:

@@ -22,6 +22,7 @@ struct ControllerMetrics: Sendable {
     let isServing: Gauge
     let isLeader: Gauge
     let hasLeader: Gauge
+    let isOutdated: Gauge
     let revision: Gauge
     let heartbeats: Counter
     let heartbeatsIgnored: Counter
@@ -65,6 +66,9 @@ struct ControllerMetrics: Sendable {
             "kvcontroller_is_leader", "1 while this is the active controller.")
         hasLeader = registry.gauge(
             "kvcontroller_has_leader", "1 while this controller knows of an active controller.")
+        isOutdated = registry.gauge(
+            "kvcontroller_metadata_outdated",
+            "1 once this controller has halted because nodes have seen newer metadata.")
         revision = registry.gauge(
             "kvcontroller_metadata_revision", "The newest revision of the metadata store.")
         heartbeats = registry.counter(
