@@ -129,8 +129,10 @@ public struct BackupObject: Hashable, Sendable {
     }
 
     /// Returns the object's stored bytes. `progress` gets the number of a snapshot's records
-    /// encoded so far.
-    public func encoded(keys: ArchiveKeys = .none, progress: (Int) -> Void = { _ in })
+    /// encoded so far. Without `compresses`, their number depends only on the lengths of the records.
+    public func encoded(
+        keys: ArchiveKeys = .none, compresses: Bool = true, progress: (Int) -> Void = { _ in }
+    )
         throws(DatabaseError) -> Bytes
     {
         var body = ByteWriter()
@@ -149,7 +151,7 @@ public struct BackupObject: Hashable, Sendable {
             for event in events { Self.encode(event, into: &body) }
         }
         let bodyByteCount = body.bytes.count
-        var stored = try Zstd.compress(body.take())
+        var stored = try compresses ? Zstd.compress(body.take()) : Self.rawFrame(body.take())
         var writer = ByteWriter(reserving: Self.headerByteCount + stored.count)
         writer.write(keys.isEmpty ? Self.magic : Self.encryptedMagic)
         writer.write(name.kind.rawValue)
@@ -224,6 +226,24 @@ public struct BackupObject: Hashable, Sendable {
     }
 
     // MARK: Helpers
+
+    /// Returns a zstd frame that holds `body` in raw blocks (RFC 8878). Precondition: `body` is not empty.
+    private static func rawFrame(_ body: Bytes) -> Bytes {
+        let blockBytesMax = 128 << 10
+        var writer = ByteWriter()
+        writer.write(UInt32(0xFD2F_B528))
+        // A single segment, whose size follows in 8 bytes.
+        writer.write(UInt8(0xE0))
+        writer.write(UInt64(body.count))
+        for start in stride(from: 0, to: body.count, by: blockBytesMax) {
+            let end = min(start + blockBytesMax, body.count)
+            let header = (end - start) << 3 | (end == body.count ? 1 : 0)
+            writer.write(UInt16(truncatingIfNeeded: header))
+            writer.write(UInt8(header >> 16))
+            writer.writeRaw(Bytes(body[start..<end]))
+        }
+        return writer.take()
+    }
 
     private static func header(of bytes: Bytes, named name: BackupName) throws(DatabaseError)
         -> Header

@@ -40,7 +40,7 @@ public struct DataDirectory: Equatable, Sendable {
                 [
                     "log", "spill", "lsm", "btree", "scrub", "reclaims", "reserve",
                     "reserve-for-drops", "rolled-back-[0-9]*", "fill-[0-9]*", "data-backup",
-                    "data-backup-stored", "peers", "identity",
+                    "data-backup-stored", "peers", "metadata-copy", "identity",
                 ]
             }
         return ["LOCK", "running", "security"] + own
