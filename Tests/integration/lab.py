@@ -271,10 +271,11 @@ class Lab:
 
     def write_topology(self, hosts=("db1", "db2", "db3"), extra="", controllers=("db1", "db2", "db3")):
         """Writes ~/cluster.yaml, with each host in a zone of its own. `extra` follows the last host."""
+        choice = "" if "backup:" in extra else "backup: none\n"
         rows = "".join(f"  - {{name: {name}, address: {self[name].ipv4}, zone: zone-{self[name].number}}}\n"
                        for name in hosts)
         self.operator.write(
-            "cluster.yaml", f"name: shop\npackages: ./debs\ncontrollers: [{', '.join(controllers)}]\nhosts:\n{rows}{extra}")
+            "cluster.yaml", f"name: shop\npackages: ./debs\n{choice}controllers: [{', '.join(controllers)}]\nhosts:\n{rows}{extra}")
 
     def kvctl(self, *arguments, code=0, timeout=400):
         """Runs the operator's kvctl, which must exit with `code` unless that is None. operator.log has the output."""

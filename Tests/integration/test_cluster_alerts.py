@@ -87,7 +87,7 @@ def test_a_page_arrives_and_other_installations_are_left_alone(tmp_path, package
         def describe(host=None, heartbeat="beat"):
             url = f"http://{lab.operator.ipv4}:8080"
             lab.operator.write("cluster.yaml", json.dumps({
-                "name": "shop", "packages": "debs", "controllers": ["db1"], "haproxy": "db1",
+                "name": "shop", "packages": "debs", "controllers": ["db1"], "backup": "none", "haproxy": "db1",
                 "hosts": [{"name": "db1", "address": "db1"}, {"name": "db2", "address": db2.ipv4, "roles": ["router"]}],
                 "settings": {"controller": {"replicas.default": 1, "admin.open": ["livez", "readyz"]}},
                 "prometheus": {"host": "db1", "token": {"file": "scrape.token"}},

@@ -19,7 +19,10 @@ struct TopologyDecoder {
                 "packages", "version", "admin", "backup", "settings", "prometheus", "alertmanager",
                 "haproxy",
             ])
-        let settings = SettingsDecoder(reader: reader, hasBackup: fields["backup"] != nil)
+        let declinesBackup =
+            if case .scalar("none") = fields["backup"]?.node.value { true } else { false }
+        let backupSection = declinesBackup ? nil : fields["backup"]
+        let settings = SettingsDecoder(reader: reader, hasBackup: backupSection != nil)
         let sections = reader.fields(
             fields["settings"], optional: ["cluster"] + SettingsDecoder.roles)
         let inherited = DaemonRole.allCases.map { ($0, settings.daemon($0, sections[$0.rawValue])) }
@@ -34,7 +37,8 @@ struct TopologyDecoder {
             hosts: hosts.map(\.host))
         topology.admin = reader.text(fields["admin"], .user)
         topology.clusterSettings = settings.runtime(sections["cluster"])
-        topology.backup = backup(fields["backup"], settings)
+        topology.backup = backup(backupSection, settings)
+        topology.declinesBackup = declinesBackup
         topology.prometheus = prometheus(fields["prometheus"], hosts: names)
         topology.alertmanager = AlertmanagerDecoder(reader: reader, secret: secret).alertmanager(
             fields["alertmanager"], hosts: names, defaultHost: topology.prometheus?.host)

@@ -27,6 +27,12 @@ func topologyText(db3: String = "", address: String = "10.0.1.3", top: String = 
         error(text)?.problems.map { "\($0.line ?? 0) \($0.kind)" } ?? []
     }
 
+    @Test func aFileCanDeclineTheBackup() throws {
+        let declined = try TopologyFile.parse(topologyText(top: "backup: none"))
+        #expect(declined.declinesBackup && declined.backup == nil)
+        #expect(try !TopologyFile.parse(topologyText()).declinesBackup)
+    }
+
     @Test func defaultsAndPaths() throws {
         let top = "backup: {to: 's3://b/p', key: {file: k}, credentials: {env: S3}}\nhaproxy: db2"
         let text = topologyText(db3: "zone: no, spare: yes", address: "'[FD00:0::3]'", top: top)

@@ -41,6 +41,9 @@ public struct Adoption: Sendable {
         topology.clusterSettings = cluster.settings.filter { $0.key != "cluster.name" }
         topology.backup = hosts.flatMap(\.daemons).compactMap { $0["backup.destination"] }.first
             .map { Topology.Backup(destination: $0) }
+        topology.declinesBackup = hosts.flatMap(\.daemons).allSatisfy { daemon in
+            ["backup.destination", "backup.to", "data-backup.to"].allSatisfy { daemon[$0] == nil }
+        }
         if versions.count > 1 {
             warnings.append(
                 "the hosts have different versions: \(versions.joined(separator: ", "))")

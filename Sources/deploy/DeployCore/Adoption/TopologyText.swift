@@ -20,6 +20,13 @@ public enum TopologyText {
           - {name: db3, address: 192.0.2.3, zone: c}
         controllers: [db1, db2, db3]
 
+        # Required: enable these lines, name a directory that all hosts mount, or write `backup: none`.
+        # Without a backup, a dropped table or a lost site cannot be restored.
+        # backup:
+        #   to: s3://bucket/main?region=eu-west-1
+        #   credentials: {file: s3.credentials}
+        #   key: {file: backup.key}
+
         # Alerts reach nobody until you enable these lines, with one or more of the channels.
         # prometheus: db1
         # alertmanager:
@@ -31,10 +38,6 @@ public enum TopologyText {
 
         # admin: anna
         # haproxy: {host: db1, port: 6380}
-        # backup:
-        #   to: s3://bucket/main?region=eu-west-1
-        #   credentials: {file: s3.credentials}
-        #   key: {file: backup.key}
         # settings:
         #   cluster: {repair.after: 1m}
         #   node: {cache: 4GiB}
@@ -67,6 +70,8 @@ public enum TopologyText {
                     "# If the cluster uses them, name these before you add a host:",
                     "# credentials: {file: s3.credentials}", "# key: {file: backup.key}",
                 ])
+        } else if topology.declinesBackup {
+            lines.append("backup: none")
         }
         lines += section(
             "settings",

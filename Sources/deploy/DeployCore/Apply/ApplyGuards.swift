@@ -32,12 +32,25 @@ struct ApplyGuards {
         guards.checkVersions()
         guards.checkSecrets()
         guards.checkStaysOpen()
+        guards.checkBackupChoice()
         if !situation.options.overwritesEdits { guards.checkLocalEdits() }
         return guards.refusals
     }
 
     private mutating func refuse(_ code: ApplyRemark.Code, _ host: String?, _ text: String) {
         refusals.append(ApplyRemark(code, host: host, text))
+    }
+
+    /// Refuses to create a cluster that would lack a backup only because nobody thought of one. A creation that has
+    /// already begun may go on.
+    private mutating func checkBackupChoice() {
+        guard situation.isBootstrap, !situation.inventory.isCreating, topology.backup == nil,
+            !topology.declinesBackup
+        else { return }
+        refuse(
+            .noBackup, nil,
+            "the file of a new cluster must say where its backup goes: add `backup: /mnt/backups/NAME` "
+                + "or `backup: s3://BUCKET/PREFIX`, or `backup: none` to run without one")
     }
 
     /// Refuses to close daemons that still depend on unauthenticated connections to each other.

@@ -84,7 +84,7 @@ public struct ApplyPlan: Equatable, Sendable {
 public struct ApplyRemark: Equatable, Sendable {
     /// The kind of a refusal or note. The raw values appear in JSON output.
     public enum Code: String, Sendable {
-        case restore, backupFolder
+        case restore, backupFolder, noBackup
         case otherCluster, renamed, moved, addressChanged, diskRemoved, dataMissing, staleData
         case localEdit, version, tooFewNodes, controllers, unreachable, backupKey, rootSecret
         case stopped

@@ -9,6 +9,8 @@ public struct Topology: Equatable, Sendable {
     /// The cluster's hosts, sorted by name so that their order in the file has no effect.
     public var hosts: [Host]
     public var backup: Backup?
+    /// Whether the file says `backup: none`. A new cluster needs that or a `backup`.
+    public var declinesBackup = false
     /// Runtime settings (`kvctl config set`).
     public var clusterSettings: [String: String] = [:]
     public var prometheus: Prometheus?

@@ -53,7 +53,9 @@ struct ApplyModel {
                 name: "db\(number)", address: "10.0.0.\(number)", zone: "zone-\(number)",
                 daemons: roles.map { .init(role: $0, name: $0.defaultName(onHost: "db\(number)")) })
         }
-        return Topology(name: "shop", packages: .version("0.4.0"), hosts: hosts)
+        var topology = Topology(name: "shop", packages: .version("0.4.0"), hosts: hosts)
+        topology.declinesBackup = true
+        return topology
     }
 
     subscript(host: String) -> Machine {

@@ -21,6 +21,16 @@ struct ApplyPlannerTests {
         return Set(plan.refusals.map(\.code))
     }
 
+    @Test mutating func onlyANewClusterMustChooseItsBackup() {
+        var undecided = topology
+        undecided.declinesBackup = false
+        #expect(actions(undecided) == [])
+        model = ApplyModel()
+        #expect(refusals(undecided) == [.noBackup])
+        undecided.backup = .init(destination: "/mnt/backups/shop")
+        #expect(refusals(undecided) == [] && refusals(topology) == [])
+    }
+
     @Test mutating func settingsAreValidatedThenReloadedOrRestarted() {
         let reloaded = topology.changing(.node) { $0.settings["log.level"] = "debug" }
         #expect(actions(reloaded) == ["validate", "write", "reload"].flatMap { [$0, $0, $0] })
