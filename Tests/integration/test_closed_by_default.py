@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 import redis
 from conftest import Cluster, wait_for
+from metadata_copies import lose_copies
 from test_machines import CONTROLLER, NODE, ROUTER, site  # noqa: F401
 
 REMEDY = "security.mode = open"
@@ -115,6 +116,7 @@ def test_a_recovery_locks_the_default_user(tmp_path):
         wait_for(is_refused, what="the password")
         cluster.kill("controller-1")
         shutil.rmtree(cluster.directory / "controller-1" / "data")
+        lose_copies(cluster)
         recovered = cluster.kvctl("metadata", "recover")
         assert recovered.returncode == 0, recovered.stderr
         cluster.start("controller-1")

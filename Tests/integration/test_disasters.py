@@ -15,6 +15,7 @@ import shutil
 
 import pytest
 from conftest import Cluster, free_port_base, wait_for
+from metadata_copies import lose_copies
 
 pytestmark = [pytest.mark.fault, pytest.mark.long]
 
@@ -222,6 +223,8 @@ def lose_metadata_and_its_backup(site):
     site.work(site.source.choice(ABSENCES))
     site.kill(*CONTROLLERS)
     shutil.rmtree(site.backup)
+    if site.source.random() < 0.5:
+        lose_copies(site)
     lose_metadata(site, "recover")
 
 

@@ -6,6 +6,7 @@ import signal
 import pytest
 from conftest import BINARIES, wait_for
 from live_backup import copy_backup
+from metadata_copies import lose_copies
 from test_quotas import LARGE, is_refused, kvctl, send
 from test_restore import restored  # noqa: F401
 from test_upgrade import CONTROLLERS, NODES, mixed  # noqa: F401
@@ -76,6 +77,7 @@ def test_a_running_router_follows_restored_metadata(restored, verb):  # noqa: F8
     wait_for(lambda: is_refused(client, "HGET late k"))
 
     cluster.lose_controllers("controller-1")
+    lose_copies(cluster)
     cluster.work(verb, *(["--from", backup] if verb == "restore" else []))
     cluster.start("controller-1")
     wait_for(lambda: client.hget("late", "k") == LARGE, what="the end of the lost quota")

@@ -12,6 +12,7 @@ import pytest
 
 from conftest import Cluster, run, wait_for
 from live_backup import copy_backup
+from metadata_copies import lose_copies
 from test_backup import create, metrics
 from test_controllers import NAMES, Controllers
 
@@ -150,6 +151,9 @@ def test_an_older_backup_and_the_groups_give_the_metadata_back(restored):
     # The data plane goes on.
     cluster.fill("first", 400, 20)
     assert cluster.missing() == []
+    found, result = cluster.rebuild("restore", "--from", str(old), "--dry-run")
+    assert " on node " in found["origin"], found
+    lose_copies(cluster)
 
     found, result = cluster.rebuild("restore", "--from", str(old), "--dry-run")
     assert result.returncode == 0, result.stderr + result.stdout
@@ -200,6 +204,7 @@ def test_without_any_backup_the_nodes_give_the_metadata_back(restored):
               for s in cluster.json("shards")["shards"]}
     cluster.lose_controllers("controller-1")
     shutil.rmtree(cluster.place)
+    lose_copies(cluster)
     # Power loss besides: nodes know what is on their disks only.
     names = [name for name in cluster.daemons if name.startswith("node-")]
     cluster.restart_nodes(*names)()
@@ -427,30 +432,30 @@ def test_a_state_10000_revisions_old_is_restored(tmp_path, record_property):
         cluster.kvctl("playground", "down")
 
 
-def test_what_a_table_without_a_leader_left_behind_is_no_table_the_next_time(restored):
+def test_a_quorum_table_is_recovered_from_its_replicas_alone(restored):
     cluster = restored
     cluster.wait_until_risen()
     create(cluster, "led")
     cluster.fill("led", 0, 5)
     cluster.work("table", "create", "unled", "--consistency", "quorum", "--vranges", "2")
-    cluster.work("put", "unled", "k", "v")
+    cluster.fill("unled", 0, 5)
     numbers = []
-    for left_out in (True, False):
+    for _ in range(2):
         cluster.kill("controller-1")
         shutil.rmtree(cluster.directory / "controller-1/data")
         shutil.rmtree(cluster.place, ignore_errors=True)
+        lose_copies(cluster)
         assert any(group.get("leaderless") for group in json.loads(cluster.kvctl("status", "-o", "json").stdout)["groups"])
-        found, result = cluster.rebuild("recover", "--incomplete")
+        found, result = cluster.rebuild("recover")
         assert result.returncode == 0, result.stderr + result.stdout
-        assert any("are not recovered: unled" in one["text"] for one in found["findings"]) == left_out, found["findings"]
         cluster.start("controller-1")
         cluster.check_everything_is_there()
         # Then the nodes have the new map.
         cluster.work("table", "create", "passing")
         numbers += [table["id"] for table in cluster.json("table", "list")["tables"] if table["name"] == "passing"]
         cluster.work("table", "drop", "passing", "--yes")
-        wait_for(lambda: [table["name"] for table in cluster.json("table", "list")["tables"]] == ["led"], 30, "no other table")
-        cluster.wait_until_equal()
+        wait_for(lambda: {table["name"] for table in cluster.json("table", "list")["tables"]} == {"led", "unled"}, 30, "no other table")
+        cluster.settle()
     # A backup of the data knows tables by them.
     assert numbers[0] < numbers[1]
-    assert all(group["leader"] for group in cluster.groups())
+    assert all(group.get("leaderless") or group["leader"] for group in cluster.groups())

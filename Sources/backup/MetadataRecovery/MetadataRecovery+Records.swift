@@ -29,7 +29,10 @@ extension MetadataRecovery {
             putNomination(of: group, into: &transaction)
         }
         for table in tables.elements { transaction.put(table) }
-        for shard in shards.elements { transaction.put(shard) }
+        for shard in shards.elements {
+            transaction.put(shard)
+            quorumGroups[shard.group]?.putOwners(of: shard.id, into: &transaction)
+        }
         for operation in operations {
             transaction.put(StoreKey.operation(operation.id)) { operation.encode(into: &$0) }
         }
@@ -93,7 +96,8 @@ extension MetadataRecovery {
     }
 
     /// Whether a record of the saved metadata is copied unchanged. That applies to what nodes cannot report, such as
-    /// settings, quotas and the audit log, but not to an upgrade that was in progress.
+    /// settings, quotas and the audit log, but not to an upgrade that was in progress, or to the lost controllers' own
+    /// state under `controller/`.
     private func isKept(_ record: MetadataRecord) -> Bool {
         let key = record.key
         if [FormatUpgrade.sinceKey, FormatUpgrade.closingKey].contains(key) { return false }
@@ -116,7 +120,7 @@ extension MetadataRecovery {
             + inventories.map {
                 $0.mapRevision.rawValue >> 32
             }
-        return Term(max(base.term.rawValue, seen.max() ?? 0) + Self.termJump)
+        return Term(max(base.term.rawValue, copyTerm.rawValue, seen.max() ?? 0) + Self.termJump)
     }
 
     /// Returns the next ID to issue: at least `step` above `seen`, and above IDs that were issued after an earlier

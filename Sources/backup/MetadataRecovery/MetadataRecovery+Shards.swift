@@ -11,7 +11,8 @@ extension MetadataRecovery {
         let claims = chooseClaims()
         ids.shard = nextShard()
         tables = olderTables
-        for table in (isMapNewer ? newestMap?.tables : nil) ?? [] where table.quorum == nil {
+        for table in (isMapNewer ? newestMap?.tables : nil) ?? []
+        where !omittedTables.contains(table.id) {
             // The nodes may have missed a swap that the backup has.
             guard table.renamedAt >= tables[table.id]?.renamedAt ?? 0 else { continue }
             tables.set(table, for: table.id)
@@ -181,9 +182,9 @@ extension MetadataRecovery {
             guard let end = shard.range.end, !isLast else { return }
             rest.start = end
         }
+        let suitable = groups.elements.filter { $0.group.isRaftGroup == (table.quorum == nil) }
         guard
-            let group = groups.elements.first(where: { $0.group.engine == table.engine })
-                ?? groups.elements.first
+            let group = suitable.first(where: { $0.group.engine == table.engine }) ?? suitable.first
         else { return }
         let id: ShardID = IDAllocators.take(&ids.shard)
         shards.set(

@@ -1,4 +1,4 @@
-// Rebuilds the metadata from what the nodes hold and, if there is a backup, from the saved metadata, after all
+// Rebuilds the metadata from what the nodes hold and, if there is a backup or a copy, from the saved metadata, after all
 // controllers were lost (docs/internals/reasons.md).
 //
 // A group's applied log decides its members and shards. The saved metadata supplies what no group knows: names,
@@ -79,6 +79,12 @@ public struct MetadataRecovery {
     static let termJump: UInt64 = 1_000_000
     static let revisionJump: UInt64 = 1_000_000
 
+    /// Returns the key that orders saved states from oldest to newest: the number of restores before a state, and then
+    /// its revision. The term itself would mislead, since a controller whose disk was reverted also begins a new one.
+    public static func recency(term: Term, revision: Revision) -> (UInt64, Revision) {
+        (term.rawValue / termJump, revision)
+    }
+
     /// A group as the nodes report it.
     struct KnownGroup {
         var id: GroupID
@@ -106,7 +112,7 @@ public struct MetadataRecovery {
 
     let base: DurableState
     let olderShards: SortedRecords<ShardID, Shard>
-    let olderTables: SortedRecords<TableID, Table>
+    var olderTables: SortedRecords<TableID, Table>
     let inventories: [NodeInventory]
     /// The time of the recovery, in milliseconds since 1970.
     let clock: UInt64
@@ -123,6 +129,11 @@ public struct MetadataRecovery {
     var nodes = SortedRecords<NodeID, Node>()
     var known = SortedRecords<GroupID, KnownGroup>()
     var groups = SortedRecords<GroupID, GroupRecord>()
+    var quorumGroups = SortedRecords<GroupID, RecoveredQuorumGroup>()
+    /// The quorum tables that cannot be recovered.
+    var omittedTables: Set<TableID> = []
+    /// The highest controller term of any copy of the metadata, whether or not it is used.
+    var copyTerm = Term.none
     var tables = SortedRecords<TableID, Table>()
     var shards = SortedRecords<ShardID, Shard>()
     var operations: [OperationRecord] = []
@@ -141,15 +152,18 @@ public struct MetadataRecovery {
     var ids: IDAllocators
     var nextOperation: UInt32
 
-    /// Rebuilds the metadata. `older` is the records of a backup, or empty, and `revision` is above all of them.
+    /// Rebuilds the metadata. `older` is the records of a backup or of a node's copy, or empty. The result continues
+    /// above `revision` and `term`, which are the highest of any backup or copy.
     /// `inventories` has one report per node. `origin` names the source of `older` in messages. `clock` is in
     /// milliseconds since 1970. Throws if `older` is unreadable, or if the cluster cannot be identified.
     public static func recover(
-        older: [MetadataRecord], revision: Revision, inventories: [NodeInventory], clock: UInt64,
+        older: [MetadataRecord], revision: Revision, term: Term = .none,
+        inventories: [NodeInventory], clock: UInt64,
         origin: String, request: Request
     ) throws(DatabaseError) -> RecoveredMetadata {
         var recovery = try MetadataRecovery(
             older: older, inventories: inventories, clock: clock, origin: origin, request: request)
+        recovery.copyTerm = term
         let cluster = try recovery.findCluster()
         recovery.findGroups()
         recovery.findNodes()
@@ -170,7 +184,7 @@ public struct MetadataRecovery {
         var shards = SortedRecords<ShardID, Shard>()
         for shard in base.shards { shards.set(shard, for: shard.id) }
         var tables = SortedRecords<TableID, Table>()
-        for table in base.tables where table.quorum == nil { tables.set(table, for: table.id) }
+        for table in base.tables { tables.set(table, for: table.id) }
         self.base = base
         olderShards = shards
         olderTables = tables
@@ -228,7 +242,7 @@ public struct MetadataRecovery {
     // MARK: Groups
 
     private mutating func findGroups() {
-        let excluded = excludeQuorumGroups()
+        let excluded = findQuorumGroups()
         var replicas = SortedRecords<GroupID, [ReplicaInventory]>()
         for inventory in inventories {
             for replica in inventory.replicas where !excluded.contains(replica.group) {
@@ -243,26 +257,9 @@ public struct MetadataRecovery {
         where known[stored.group.id] == nil && !excluded.contains(stored.group.id) {
             known.set(KnownGroup(id: stored.group.id), for: stored.group.id)
         }
-        for group in known.elements {
+        for group in known.elements where !excluded.contains(group.id) {
             if let authority = group.authority { place(group, authority) } else { keep(group.id) }
         }
-    }
-
-    /// Returns the groups of quorum tables, which are not recovered, and reports those tables as a finding. Nodes do
-    /// not report who owns such a table's shards, and the saved metadata may name replicas that were replaced since.
-    private mutating func excludeQuorumGroups() -> Set<GroupID> {
-        let tables = base.tables + (newestMap?.tables ?? [])
-        let names = Set(tables.filter { $0.quorum != nil }.map(\.name)).sorted()
-        if !names.isEmpty {
-            observe(
-                "incomplete",
-                "quorum tables are not recovered: \(names.joined(separator: ", ")); their data "
-                    + "stays on the nodes' disks but is not served")
-        }
-        let groups = base.groups.map(\.group) + (newestMap?.groups ?? [])
-        // No cluster map lists the quorum groups that an earlier restore left out.
-        let held = inventories.flatMap(\.replicas).filter(\.isLeaderless).map(\.group)
-        return Set(groups.filter { !$0.isRaftGroup }.map(\.id) + held)
     }
 
     private static func weigh(_ id: GroupID, _ heard: [ReplicaInventory]) -> KnownGroup {

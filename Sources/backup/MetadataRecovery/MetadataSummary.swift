@@ -40,6 +40,12 @@ public struct MetadataSummary: Hashable, Sendable {
         }
     }
 
+    /// Returns the term of the last controller that became active.
+    public static func controllerTerm(_ records: [MetadataRecord]) throws(DatabaseError) -> Term {
+        let own = records.filter { $0.key == StoreKey.term }
+        return try DurableState(MetadataSnapshot(revision: .none, records: own)).term
+    }
+
     /// Returns the RPC address of every node, as `host:port`.
     public static func nodeAddresses(
         _ records: [MetadataRecord]

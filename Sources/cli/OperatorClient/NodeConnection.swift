@@ -38,6 +38,32 @@ public enum NodeConnection {
         }
     }
 
+    /// Fetches the node's copy of the metadata, or returns nil if it has none. The object needs the role `admin`;
+    /// without `withObject`, it is empty.
+    public static func metadataCopy(
+        address: String, withObject: Bool, identity: ClientIdentity?, deadline: Deadline
+    ) throws(ClientError) -> MetadataCopy? {
+        var received: Bytes = []
+        let (socket, _) = try connect(to: address, identity, &received, deadline)
+        var writer = ByteWriter()
+        Frame.append(.metadataCopyRequest, to: &writer) { $0.write(withObject) }
+        try socket.send(writer.take(), deadline: deadline)
+        var pieces = MetadataCopyAssembler()
+        while true {
+            let (kind, body) = try ClientHandshake.readFrame(socket, &received, deadline)
+            guard kind == .metadataCopy else { continue }
+            if body.isEmpty { return nil }
+            do throws(DatabaseError) {
+                let copy = try ByteReader.decode(body) { (reader) throws(DatabaseError) in
+                    try pieces.add(&reader)
+                }
+                if let copy { return copy }
+            } catch {
+                throw ClientError(error)
+            }
+        }
+    }
+
     /// Returns the scrub status of each disk of the node at `address` (its RPC `host:port`). If `starts` is true, the
     /// node first starts a scrub on each disk that has none running.
     public static func scrub(

@@ -9,6 +9,8 @@ import Threads
 struct NodeCensus {
     /// The inventories of the nodes that responded.
     private(set) var inventories: [NodeInventory] = []
+    /// The nodes that responded, each with the address at which it did.
+    private(set) var responders: [(address: String, name: String, formatVersion: UInt8)] = []
     /// The addresses of the nodes that did not respond, each with the reason.
     private(set) var failures: [(address: String, reason: String)] = []
     /// Whether some nodes did not respond because authentication failed on either side.
@@ -34,7 +36,10 @@ struct NodeCensus {
             for (address, response) in zip(waiting, responses) {
                 switch response {
                 case .success(let inventory):
-                    if seen.insert(inventory.origin).inserted { inventories.append(inventory) }
+                    if seen.insert(inventory.origin).inserted {
+                        inventories.append(inventory)
+                        responders.append((address, inventory.node.name, inventory.formatVersion))
+                    }
                     for node in inventory.nodes where queried.insert(node.rpcAddress).inserted {
                         known.append(node.rpcAddress)
                     }

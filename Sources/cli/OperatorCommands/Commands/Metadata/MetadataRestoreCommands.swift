@@ -12,9 +12,35 @@ import MetadataRecovery
 import OperatorClient
 import Quantities
 import SecurityCore
+import WireProtocol
 
 /// Rebuilds the metadata of lost controllers from a backup and the nodes.
 enum MetadataRestoreCommands {
+    /// The saved metadata from which a recovery starts. It is empty if there is none.
+    private struct Base {
+        var records: [MetadataRecord] = []
+        var cluster: UInt64?
+        var term = Term.none
+        var revision = Revision.none
+        var origin: String
+        var findings: [(kind: String, text: String)] = []
+
+        /// Takes the nodes' newest copy instead, if that is newer.
+        mutating func update(from copies: inout NodeCopies) {
+            let (cluster, own) = (
+                self.cluster, MetadataRecovery.recency(term: term, revision: revision)
+            )
+            guard
+                let copy = copies.fetchNewest(where: {
+                    $0.cluster == cluster ?? $0.cluster && $0.recency > own
+                })
+            else { return }
+            records = copy.records
+            origin =
+                "revision \(copy.header.revision) of \(Clock.text(Int(copy.header.at))) on node \(copy.node)"
+        }
+    }
+
     private static let targetFlags: [Flag] =
         [
             .option(
@@ -42,6 +68,10 @@ enum MetadataRestoreCommands {
         its old data. --dir targets the playground's first controller. --metadata etcd writes to etcd,
         under a prefix that holds no metadata.
         """
+    private static let newerCopy = """
+
+        Without --at, the nodes' copy of the metadata is used if it is newer than the backup.
+        """
     private static let otherRestores = """
 
         If the nodes are lost too, use kvctl backup restore. For one table, use kvctl table restore.
@@ -51,7 +81,7 @@ enum MetadataRestoreCommands {
         Command(
             path: ["metadata", "restore"],
             summary: "restore the metadata of lost controllers from a backup",
-            details: targetDetails + otherRestores,
+            details: targetDetails + newerCopy + otherRestores,
             flags: BackupSource.flags + [BackupSource.recoveryPointFlag] + targetFlags,
             examples: [
                 "metadata restore --from /var/backups/rangekeeper --into /var/lib/rangekeeper/controller "
@@ -63,8 +93,9 @@ enum MetadataRestoreCommands {
             summary: "rebuild lost metadata from the nodes, without a backup",
             details: targetDetails + """
 
-                Not recovered: runtime settings, node weights, maintenance windows, held nodes, history,
-                the operation list, and table names that no node has stored.
+                It starts from the newest copy of the metadata that a node has, and needs the role admin.
+                Below format version 8 there is none, and passwords, runtime settings, quotas, node weights,
+                maintenance windows and history are lost.
                 """,
             flags: targetFlags,
             examples: [
@@ -104,20 +135,24 @@ enum MetadataRestoreCommands {
         let newest =
             try failing(library: source.archive.catalog()).objects.last?.to ?? state.revision
         let addresses = try failing(library: MetadataSummary.nodeAddresses(state.records))
-        return try rebuild(
-            older: state.records, newest: newest, addresses: addresses,
-            damaged: state.findings.map(\.text), doubt: state.doubt, target, invocation,
+        let base = Base(
+            records: state.records, cluster: state.cluster,
+            term: try failing(library: MetadataSummary.controllerTerm(state.records)),
+            revision: state.revision,
             origin:
-                "revision \(state.revision) of \(Clock.text(Int(state.at))) in \(source.location)")
+                "revision \(state.revision) of \(Clock.text(Int(state.at))) in \(source.location)",
+            findings: state.findings.map {
+                ("damaged", $0.text + "; this revision was rebuilt from other objects")
+            } + [state.doubt].compactMap { $0.map { ("unsure", $0) } })
+        return try rebuild(from: base, newest: newest, addresses: addresses, target, invocation)
     }
 
     private static func recover(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let target = try RestoreTarget(invocation)
         // This exceeds any revision in an unread backup, so the same destination can be used again.
         let newest = Revision(UInt64(Date.now.timeIntervalSince1970))
-        return try rebuild(
-            older: [], newest: newest, addresses: [], damaged: [], doubt: nil, target, invocation,
-            origin: "the nodes' records alone")
+        let base = Base(origin: "the nodes' records alone")
+        return try rebuild(from: base, newest: newest, addresses: [], target, invocation)
     }
 
     /// Returns the audit log entry for this restore, with the flags that affect its result.
@@ -142,8 +177,8 @@ enum MetadataRestoreCommands {
         + "and a node's current state file; see Runbooks/restore.md"
 
     private static func rebuild(
-        older: [MetadataRecord], newest: Revision, addresses: [String], damaged: [String],
-        doubt: String?, _ target: RestoreTarget, _ invocation: Invocation, origin: String
+        from saved: Base, newest: Revision, addresses: [String], _ target: RestoreTarget,
+        _ invocation: Invocation
     ) throws(Failure) -> ExitCode {
         let queried = addresses + target.nodes
         try invocation.require(
@@ -151,20 +186,24 @@ enum MetadataRestoreCommands {
         let isDry = invocation.has("dry-run")
         let refusal = try target.refusal()
         if let refusal, !isDry { throw refusal }
-        let census = NodeCensus.settled(
-            queried, as: try target.identity(invocation), timeout: try invocation.requestTimeout())
-        if census.hasAuthenticationFailures, census.inventories.isEmpty, older.isEmpty {
+        let identity = try target.identity(invocation)
+        let timeout = try invocation.requestTimeout()
+        let census = NodeCensus.settled(queried, as: identity, timeout: timeout)
+        if census.hasAuthenticationFailures, census.inventories.isEmpty, saved.records.isEmpty {
             throw Failure(.refused, "nothing is restored: \(missingCertificate)")
         }
+        var copies = NodeCopies(census, as: identity, timeout: timeout)
+        var base = saved
+        if invocation.string("at") == nil { base.update(from: &copies) }
+        let origin = base.origin
         let clock = Clock.now
         ProgressLine.show("rebuilding the metadata")
         var recovered = try failing(
             library: MetadataRecovery.recover(
-                older: older, revision: newest, inventories: census.inventories, clock: clock,
+                older: base.records, revision: max(newest, copies.revision), term: copies.term,
+                inventories: census.inventories, clock: clock,
                 origin: origin, request: request(invocation, target)))
-        recovered.record(
-            "damaged", damaged.map { $0 + "; this revision was rebuilt from other objects" })
-        recovered.record("unsure", [doubt].compactMap(\.self))
+        for (kind, text) in base.findings + copies.findings { recovered.record(kind, [text]) }
         recovered.record("refused", [refusal?.message].compactMap { $0 })
         if let warning = target.missingRootSecret(of: recovered.security) {
             let isSecure = recovered.security?.mode == .require
