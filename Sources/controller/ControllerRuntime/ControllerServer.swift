@@ -47,6 +47,7 @@ final class ControllerServer: LoopService {
     private let whatIf: WhatIfVerbs
     private let console: ConsoleService
     private let backups: BackupServices
+    private let metadataCopies: MetadataCopyFeed
     private let siteRestores: SiteRestores
     private let health: HealthReporter
     private let heat: HeatStore
@@ -131,6 +132,7 @@ final class ControllerServer: LoopService {
             core: core, sessions: sessions, audit: audit, source: source,
             tableRequests: metrics.tableRequests)
         maps = MapFeed(core: core, sessions: sessions, didCatchUp: requests.submitHeld)
+        metadataCopies = MetadataCopyFeed(core: core, sessions: sessions, log: log)
         quotas = QuotaFeed(core: core, sessions: sessions)
         clocks = ClockMonitor(
             core: core, sessions: sessions, peers: peers, offset: metrics.clockOffset)
@@ -287,6 +289,7 @@ final class ControllerServer: LoopService {
         keyring.close()
         backups.metadata?.close()
         backups.data?.close()
+        metadataCopies.close()
         siteRestores.close()
         migrations.close()
         election.close()
@@ -377,6 +380,7 @@ final class ControllerServer: LoopService {
         let started = core.loop.now
         migrations.restartIfMoved()
         core.step(.tick)
+        metadataCopies.tick()
         metrics.tickDuration.observe(core.loop.now - started)
         metrics.lastTick.set(Int64(EventLoop.wallClockNanoseconds() / 1_000_000_000))
     }

@@ -1,6 +1,7 @@
 // A node's own knowledge of the cluster, from which a lost cluster map can be rebuilt.
 
 import KVBase
+import QuorumCore
 
 /// A shard's ownership state in a group, without the details that only replicas need.
 public enum OwnershipState: Hashable, Sendable {
@@ -91,6 +92,9 @@ public struct ReplicaInventory: Hashable, Sendable {
     /// Whether the replica belongs to a quorum group. Without this flag, it would look like the only member of a Raft
     /// group. It is encoded as an optional last byte, from format version 5.
     public var isLeaderless = false
+    /// In a quorum group, the stored placement of each of `shards`. It follows `isLeaderless` if the tool supports format
+    /// version 8.
+    public var placements: [QuorumPlacement] = []
 
     public init(
         group: GroupID, replica: ReplicaID, engine: EngineKind, disk: UInt8, isServing: Bool,
@@ -123,6 +127,7 @@ public struct ReplicaInventory: Hashable, Sendable {
         writer.write(isChanging)
         writer.write(list: shards)
         if isLeaderless { writer.write(true) }
+        for placement in placements { placement.encode(into: &writer) }
     }
 
     public init(from reader: inout ByteReader) throws(DatabaseError) {
@@ -138,6 +143,7 @@ public struct ReplicaInventory: Hashable, Sendable {
         isChanging = try reader.readBool()
         shards = try reader.readList(elementBytesMin: 20)
         if !reader.isAtEnd { isLeaderless = try reader.readBool() }
+        while !reader.isAtEnd { placements.append(try QuorumPlacement(from: &reader)) }
     }
 }
 

@@ -140,6 +140,11 @@ public enum FrameKind: UInt8, Sendable {
     /// Between nodes and controllers that support format version 8: how far the disks of both sides have come
     /// (`WitnessStatement`).
     case witness = 94
+    /// Controller to node, or node to operator tool, from format version 8: one piece of a `MetadataCopy`.
+    case metadataCopy = 100
+    /// Operator tool to node, from format version 8: requests the node's copy of the metadata. The body is 1 for all
+    /// of it, or 0 for its header. A node without a copy responds with an empty `metadataCopy` frame.
+    case metadataCopyRequest = 101
 }
 
 /// A frame is a header of 12 bytes (body length 4, CRC32C of the rest of header and body 4, kind 1,

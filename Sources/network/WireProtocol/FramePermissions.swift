@@ -44,6 +44,8 @@ public enum FramePermissions {
         case .adminPiece, .adminResponse: direction == (.controller, .operatorTool)
         case .inventoryRequest, .scrubRequest: direction == (.operatorTool, .node)
         case .inventory, .scrubStatus: direction == (.node, .operatorTool)
+        case .metadataCopy: direction == (.controller, .node) || direction == (.node, .operatorTool)
+        case .metadataCopyRequest: direction == (.operatorTool, .node)
         // A peer that has a certificate also asks for its next one.
         case .admission: receiver == .controller
         case .admitted: sender == .controller

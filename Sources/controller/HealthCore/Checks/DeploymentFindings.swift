@@ -43,7 +43,7 @@ public struct DeploymentFindings {
             findings.append(
                 Finding(
                     .noMetadataBackup, .notice,
-                    text: "the metadata is not backed up",
+                    text: "the metadata has no backup outside the cluster",
                     advice: hasDataBackup
                         ? "set backup.to in the settings of every controller" : Self.enableBoth))
         }

@@ -21,6 +21,7 @@ protocol ControllerLinkDelegate: AnyObject {
     func didRespond(refusal: String?)
     func receive(_ role: ControllerRole)
     func receive(_ commands: NodeCommands)
+    func receive(_ copy: MetadataCopy)
     func follow(_ update: MapUpdate) -> Bool
 }
 
@@ -42,6 +43,7 @@ final class ControllerLink {
     /// The number of the newest load report that was sent to this controller.
     private var loadNumber: UInt64 = 0
     private var telemetryCursor = TelemetryOutbox.Cursor()
+    private var copyPieces = MetadataCopyAssembler()
     private var lastError: DatabaseError?
     private let address: SocketAddress
     /// When the controller last responded as the active one. A frozen controller keeps its connection.
@@ -204,6 +206,8 @@ extension ControllerLink: RPCConnectionDelegate {
         case .security: keyring.learn(try SecurityState(from: &reader))
         case .nodeCommands:
             delegate.receive(try NodeCommands(from: &reader))
+        case .metadataCopy:
+            if let copy = try copyPieces.add(&reader) { delegate.receive(copy) }
         case .mapUpdate:
             // A map that does not follow ours: ask for all of it.
             if !delegate.follow(try MapUpdate(from: &reader)) {

@@ -18,6 +18,7 @@ final class InboundConnection: RPCConnectionDelegate {
         let hub: HubServer
         let strainExchange: StrainExchange
         let keyring: Keyring
+        let metadataCopies: MetadataCopyStore
         let sendInventory: (RPCConnection) -> Void
         let didClose: (InboundConnection) -> Void
     }
@@ -130,6 +131,11 @@ final class InboundConnection: RPCConnectionDelegate {
         case (.inventoryRequest, .operatorTool):
             try check(.viewer, connection)
             handlers.sendInventory(connection)
+        case (.metadataCopyRequest, .operatorTool):
+            let withObject = try reader.readBool()
+            // The copy has the users' password verifiers.
+            try check(withObject ? .admin : .viewer, connection)
+            handlers.metadataCopies.send(withObject: withObject, on: connection)
         case (.scrubRequest, .operatorTool):
             try check(.operator, connection)
             let disks = handlers.services.maintenance.scrubs.status(

@@ -16,6 +16,7 @@ import WireProtocol
 final class ClusterMember: ControllerLinkDelegate {
     /// The address on which the node listens, once it does.
     var listenAddress: SocketAddress?
+    let metadataCopies: MetadataCopyStore
     private let services: ReplicaServices
     private let lifecycle: ReplicaLifecycle
     private let commands: CommandRunner
@@ -32,6 +33,7 @@ final class ClusterMember: ControllerLinkDelegate {
     ) {
         (self.services, self.lifecycle, self.reporter) = (services, lifecycle, reporter)
         commands = CommandRunner(services, lifecycle: lifecycle, quorum: quorum)
+        metadataCopies = MetadataCopyStore(services.context, disks: services.intake.disks)
     }
 
     func start() {
@@ -53,6 +55,8 @@ final class ClusterMember: ControllerLinkDelegate {
     }
 
     func receive(_ message: NodeCommands) { commands.receive(message) }
+
+    func receive(_ copy: MetadataCopy) { metadataCopies.receive(copy) }
 
     func didRespond(refusal: String?) { services.controllers.didRespond(refusal: refusal) }
 
@@ -146,6 +150,11 @@ final class ClusterMember: ControllerLinkDelegate {
             inventory.isLeaderless =
                 !replica.isRaftGroup
                 && formatVersions.highest >= FormatVersion.quorumTables.rawValue
+            if formatVersions.highest >= FormatVersion.metadataCopies.rawValue {
+                inventory.placements = inventory.shards.compactMap {
+                    replica.store.ranges?[$0.shard.id]?.placement
+                }
+            }
             connection.send(.inventory) { inventory.encode(into: &$0) }
         }
         connection.send(.inventory) { _ in }

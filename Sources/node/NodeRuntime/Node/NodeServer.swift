@@ -199,7 +199,7 @@ final class NodeServer: LoopService {
         member.start()
         let handlers = InboundConnection.Handlers(
             services: services, quorum: quorum, hub: hub, strainExchange: strainExchange,
-            keyring: keyring,
+            keyring: keyring, metadataCopies: member.metadataCopies,
             sendInventory: { [member, keyring] in member.sendInventory(to: $0, keyring: keyring) },
             didClose: { [unowned self] closed in inbound.removeAll { $0 === closed } })
         server = try RPCServer(
