@@ -20,6 +20,7 @@ final class InboundConnection: RPCConnectionDelegate {
         let strainExchange: StrainExchange
         let witness: NodeWitness
         let keyring: Keyring
+        let metadataCopies: MetadataCopyStore
         let sendInventory: (RPCConnection) -> Void
         let didClose: (InboundConnection) -> Void
     }
@@ -135,6 +136,11 @@ final class InboundConnection: RPCConnectionDelegate {
         case (.inventoryRequest, .operatorTool):
             try check(.viewer, connection)
             handlers.sendInventory(connection)
+        case (.metadataCopyRequest, .operatorTool):
+            let withObject = try reader.readBool()
+            // The copy has the users' password verifiers.
+            try check(withObject ? .admin : .viewer, connection)
+            handlers.metadataCopies.send(withObject: withObject, on: connection)
         case (.scrubRequest, .operatorTool):
             try check(.operator, connection)
             let disks = handlers.services.maintenance.scrubs.status(
