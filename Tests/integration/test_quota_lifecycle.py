@@ -13,6 +13,14 @@ from test_upgrade import CONTROLLERS, NODES, mixed  # noqa: F401
 
 pytestmark = pytest.mark.extended
 
+# The only defaults that are shown differently since release 0.3, as the changelog says.
+CHANGED_DEFAULTS = {
+    "merge.quiet": "10m",
+    "merge.cold": "own",
+    "split.rate": "off",
+    "split.sustain": "auto",
+}
+
 
 @pytest.mark.parametrize("released", ["0.3"], indirect=True)
 def test_no_old_router_serves_beside_a_quota(mixed):  # noqa: F811
@@ -35,9 +43,8 @@ def test_no_old_router_serves_beside_a_quota(mixed):  # noqa: F811
     kvctl(cluster, "wait")
     upgraded = {setting["name"]: setting for setting in cluster.json("config", "list")["settings"]}
     for setting in settings:
-        if setting["name"] == "merge.quiet":
-            # The only default that has changed, as the changelog says.
-            setting |= {"default": "10m", "value": "10m"}
+        if default := CHANGED_DEFAULTS.get(setting["name"]):
+            setting |= {"default": default, "value": default}
         # Both fields are prose, which release 0.4 reworded.
         prose = {"description": "", "allowed": ""}
         assert upgraded[setting["name"]] | prose == setting | prose
