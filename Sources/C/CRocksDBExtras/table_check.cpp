@@ -1,20 +1,26 @@
 #include "table_check.h"
 
+#include <errno.h>
 #include <fcntl.h>
 #include <rocksdb/cache.h>
 #include <rocksdb/convenience.h>
 #include <rocksdb/env.h>
 #include <rocksdb/file_system.h>
 #include <rocksdb/filter_policy.h>
+#include <rocksdb/metadata.h>
 #include <rocksdb/options.h>
 #include <rocksdb/sst_file_reader.h>
 #include <rocksdb/table.h>
 #include <unistd.h>
 
+#include <cstdlib>
 #include <cstring>
 #include <exception>
 #include <memory>
 #include <string>
+#include <vector>
+
+#include "file_checksum.h"
 
 namespace {
 
@@ -94,7 +100,31 @@ bool opens_directly(const char *path) {
     return false;
 }
 
-rocksdb::Status check(const char *path, const rangekeeper_read_pace &pace) {
+rocksdb::Status check_file(const char *path, uint64_t expected, const rangekeeper_read_pace &pace) {
+    constexpr size_t kPieceBytes = 256 << 10;
+    rocksdb::FileOptions options;
+    options.use_direct_reads = opens_directly(path);
+    std::unique_ptr<rocksdb::FSRandomAccessFile> file;
+    rocksdb::Status status = PacedFileSystem(pace).NewRandomAccessFile(path, options, &file, nullptr);
+    if (!status.ok()) return status;
+    // Aligned for direct reads on any device.
+    const std::unique_ptr<char, void (*)(void *)> buffer(
+        static_cast<char *>(aligned_alloc(kPieceBytes, kPieceBytes)), free);
+    if (buffer == nullptr) return rocksdb::Status::IOError(path, strerror(ENOMEM));
+    FileChecksum checksum;
+    rocksdb::Slice piece;
+    uint64_t offset = 0;
+    do {
+        status = file->Read(offset, kPieceBytes, rocksdb::IOOptions(), &piece, buffer.get(), nullptr);
+        if (!status.ok()) return status;
+        checksum.Update(piece.data(), piece.size());
+        offset += piece.size();
+    } while (piece.size() == kPieceBytes);
+    if (checksum.value() == expected) return status;
+    return rocksdb::Status::Corruption("the file does not match its checksum in the manifest");
+}
+
+rocksdb::Status check_blocks(const char *path, const rangekeeper_read_pace &pace) {
     std::unique_ptr<rocksdb::Env> environment =
         rocksdb::NewCompositeEnv(std::make_shared<PacedFileSystem>(pace));
     rocksdb::Options options;
@@ -112,12 +142,20 @@ rocksdb::Status check(const char *path, const rangekeeper_read_pace &pace) {
 
 }  // namespace
 
-int rangekeeper_check_table(const char *path, const rangekeeper_read_pace *pace, char *message,
-                            size_t message_bytes) {
+bool rangekeeper_recorded_checksum(const void *files, int index, uint64_t *checksum) {
+    // What the C interface hands out begins with what it wraps.
+    const auto &file = (*static_cast<const std::vector<rocksdb::LiveFileMetaData> *>(files))[index];
+    *checksum = FileChecksum::decode(file.file_checksum);
+    return file.file_checksum_func_name == FileChecksum::kName;
+}
+
+int rangekeeper_check_table(const char *path, const uint64_t *checksum,
+                            const rangekeeper_read_pace *pace, char *message, size_t message_bytes) {
     std::string text;
     int result = RANGEKEEPER_TABLE_WHOLE;
     try {
-        rocksdb::Status status = check(path, *pace);
+        rocksdb::Status status =
+            checksum != nullptr ? check_file(path, *checksum, *pace) : check_blocks(path, *pace);
         text = status.ToString();
         if (status.ok()) {
             result = RANGEKEEPER_TABLE_WHOLE;

@@ -75,6 +75,8 @@ public struct LSMOptions: Sendable {
     /// The most concurrent flushes and compactions. The threads are shared by all engines of the
     /// process.
     public var backgroundJobs = 2
+    /// Whether the manifest records a checksum of each new table file. Tests turn it off to act as release 0.5.
+    var recordsFileChecksums = true
     public var bloomBitsPerKey = 10.0
     /// The numbers of level 0 files at which writes are slowed down, and at which they stop.
     public var levelZeroSlowdownFiles = 40

@@ -13,34 +13,44 @@ import StorageAPI
 extension LSMStore {
     func scrub(_ rateLimiter: any ScrubRateLimiter) throws(DatabaseError) -> Bool {
         // Files that are made while this runs are left to the next time.
-        for name in liveFiles() {
+        for (name, checksum) in liveChecksums() {
             // The database is long done with many of them when their turn comes. Listing its files takes its global
             // lock, so that is done only for a missing one.
             guard access(path + "/" + name, F_OK) == 0 || liveFiles().contains(name) else {
                 continue
             }
-            guard try check(name, rateLimiter) else { return false }
+            guard try check(name, checksum, rateLimiter) else { return false }
         }
         return true
     }
 
     /// The names of all table files, in order.
-    func liveFiles() -> [String] {
+    func liveFiles() -> [String] { liveChecksums().map(\.name) }
+
+    /// The names of all table files, in order, with their checksums in the manifest. Files that release 0.5 or an
+    /// earlier one wrote have none.
+    func liveChecksums() -> [(name: String, checksum: UInt64?)] {
         guard let list = rocksdb_livefiles(database) else { return [] }
         defer { rocksdb_livefiles_destroy(list) }
-        return (0..<rocksdb_livefiles_count(list)).compactMap { index in
-            rocksdb_livefiles_name(list, index).map { String(cString: $0) }
-        }.sorted()
+        var files: [(name: String, checksum: UInt64?)] = []
+        for index in 0..<rocksdb_livefiles_count(list) {
+            guard let name = rocksdb_livefiles_name(list, index) else { continue }
+            var checksum: UInt64 = 0
+            let isRecorded = rangekeeper_recorded_checksum(UnsafeRawPointer(list), index, &checksum)
+            files.append((String(cString: name), isRecorded ? checksum : nil))
+        }
+        return files.sorted { $0.name < $1.name }
     }
 
     /// Verifies the table file `name`. Returns false if `rateLimiter` ended the scrub, and otherwise true. Throws if
     /// the file fails the check and is still part of the database.
-    private func check(_ name: String, _ rateLimiter: any ScrubRateLimiter) throws(DatabaseError)
-        -> Bool
-    {
+    private func check(
+        _ name: String, _ checksum: UInt64?, _ rateLimiter: any ScrubRateLimiter
+    ) throws(DatabaseError) -> Bool {
         let file = path + (name.hasPrefix("/") ? "" : "/") + name
         let holder = ScrubLimiterBox(rateLimiter)
-        var message = [CChar](repeating: 0, count: 1_024)
+        let messageBytes = 1_024
+        var message = [CChar](repeating: 0, count: messageBytes)
         let result = withExtendedLifetime(holder) {
             var calls = rangekeeper_read_pace(
                 context: Unmanaged.passUnretained(holder).toOpaque(),
@@ -49,7 +59,10 @@ extension LSMStore {
                 },
                 did_read: { context, bytes in ScrubLimiterBox.of(context).rateLimiter.didRead(bytes)
                 })
-            return Int(rangekeeper_check_table(file, &calls, &message, message.count))
+            return withUnsafePointer(to: checksum ?? 0) { recorded in
+                let expected = checksum == nil ? nil : recorded
+                return Int(rangekeeper_check_table(file, expected, &calls, &message, messageBytes))
+            }
         }
         if result == RANGEKEEPER_TABLE_WHOLE { return true }
         if result == RANGEKEEPER_TABLE_STOPPED { return false }

@@ -33,6 +33,9 @@ extension LSMStore {
         rangekeeper_patience_use(patience, UnsafeMutableRawPointer(settings))
         rangekeeper_allow_table_splits(UnsafeMutableRawPointer(settings))
         rangekeeper_record_deleted_ranges(UnsafeMutableRawPointer(settings))
+        if options.recordsFileChecksums {
+            rangekeeper_record_file_checksums(UnsafeMutableRawPointer(settings))
+        }
         rangekeeper_ignore_options_file_errors(UnsafeMutableRawPointer(settings))
         rocksdb_options_set_create_if_missing(settings, options.expectExisting ? 0 : 1)
         rocksdb_options_set_paranoid_checks(settings, 1)
@@ -65,7 +68,7 @@ extension LSMStore {
         rocksdb_block_based_options_set_pin_top_level_index_and_filter(table, 0)
         // Prefix-compress the index, since long keys may differ only at their ends.
         rocksdb_block_based_options_set_index_block_restart_interval(table, 16)
-        rocksdb_block_based_options_set_format_version(table, 5)
+        rocksdb_block_based_options_set_format_version(table, rangekeeper_table_format())
         rocksdb_block_based_options_set_cache_index_and_filter_blocks(table, 1)
         rocksdb_block_based_options_set_pin_l0_filter_and_index_blocks_in_cache(table, 1)
         rocksdb_block_based_options_set_filter_policy(

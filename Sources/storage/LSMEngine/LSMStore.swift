@@ -152,7 +152,7 @@ final class LSMStore: BaseStore, @unchecked Sendable {
         if deleted.isEmpty, writes.size.byteCount > Self.dropBytes,
             FileSystemSize.lacks(Self.dropBytes, at: path)
         {
-            unlink(file)
+            unlink(file.path)
             throw DatabaseError(
                 StorageFault.full, "write to \(path): \(String(cString: strerror(ENOSPC)))")
         }
@@ -221,26 +221,33 @@ final class LSMStore: BaseStore, @unchecked Sendable {
         }
     }
 
-    /// Writes `records` and the range deletions `deleted` to a synced table file, and returns its path; nil if there is
-    /// nothing to write.
+    /// A synced table file that RocksDB has not ingested yet.
+    private struct FinishedTable {
+        let path: String
+        /// Computed while writing, so that it also exposes a write that the disk loses before the ingestion.
+        let checksum: UInt64
+    }
+
+    /// Writes `records` and the range deletions `deleted` to a table file; nil if there is nothing to write.
     private func makeTable(
         of records: some ChangeCursor, deleting deleted: [KeyRange]
-    ) throws(DatabaseError) -> String? {
+    ) throws(DatabaseError) -> FinishedTable? {
         while records.isValid, records.isInDeletedRange { records.next() }
         guard records.isValid || !deleted.isEmpty else { return nil }
         let starts = deleted.map(\.start) + (records.isValid ? [Bytes(records.key)] : [])
         let file = path + "/" + Self.unfinishedName
         // Never written over: it may be a second name of a file that RocksDB has.
         unlink(file)
+        let checksum: UInt64
         do throws(DatabaseError) {
-            try writeTable(records, deleted, file)
+            checksum = try writeTable(records, deleted, file)
         } catch {
             // Delete the file to free its space.
             unlink(file)
             throw error
         }
         if let first = starts.min(by: { compareBytes($0, $1) < 0 }) { cacheBlocks(at: first) }
-        return file
+        return FinishedTable(path: file, checksum: checksum)
     }
 
     /// Seeks to `key`, the first key of a new table file, to load the blocks there into the cache. To choose the file's
@@ -254,37 +261,30 @@ final class LSMStore: BaseStore, @unchecked Sendable {
 
     /// Ingests a finished table file into RocksDB. With `hidesFromSnapshots`, open snapshots do not see its records. A
     /// file that overlaps stored keys is always hidden from them.
-    private func ingestFile(_ file: String, hidesFromSnapshots: Bool) throws(DatabaseError) {
+    private func ingestFile(_ file: FinishedTable, hidesFromSnapshots: Bool) throws(DatabaseError) {
         // A snapshot makes the first file get sequence number 1 instead of 0. Compactions would drop records of number
         // 0 despite a snapshot at 0, which they take for no snapshot.
         let isFirst = rocksdb_get_latest_sequence_number(database) == 0
         let snapshot = isFirst ? rocksdb_create_snapshot(database) : nil
         defer { if let snapshot { rocksdb_release_snapshot(database, snapshot) } }
-        let ingestion: OpaquePointer = rocksdb_ingestexternalfileoptions_create()
-        defer { rocksdb_ingestexternalfileoptions_destroy(ingestion) }
-        rocksdb_ingestexternalfileoptions_set_move_files(ingestion, 1)
-        rocksdb_ingestexternalfileoptions_set_snapshot_consistency(
-            ingestion, isFirst || hidesFromSnapshots ? 1 : 0)
-        rangekeeper_ingest_unchanged(UnsafeMutableRawPointer(ingestion))
-        try Self.checked("add a table file to", path) { error in
-            file.withCString { name in
-                var names: UnsafePointer<CChar>? = name
-                rocksdb_ingest_external_file(database, &names, 1, ingestion, &error)
-            }
+        try Self.checked("add a table file to", path) {
+            rangekeeper_ingest_table(
+                UnsafeMutableRawPointer(database), file.path, file.checksum,
+                isFirst || hidesFromSnapshots ? 1 : 0, &$0)
         }
     }
 
     /// Writes records and range deletions to a table file. They all share one sequence number, so
-    /// its range deletions spare its own records.
+    /// its range deletions spare its own records. Returns the file's checksum.
     private func writeTable(
         _ records: some ChangeCursor, _ deleted: [KeyRange], _ file: String
-    ) throws(DatabaseError) {
+    ) throws(DatabaseError) -> UInt64 {
         let files: OpaquePointer = rocksdb_envoptions_create()
         defer { rocksdb_envoptions_destroy(files) }
         rangekeeper_write_with(UnsafeMutableRawPointer(files), UnsafeRawPointer(settings))
         let table: OpaquePointer = rocksdb_sstfilewriter_create(files, settings)
         defer { rocksdb_sstfilewriter_destroy(table) }
-        try Self.checked("write to", path) { error in
+        return try Self.checked("write to", path) { error in
             rocksdb_sstfilewriter_open(table, file, &error)
             for range in deleted where error == nil {
                 range.withBounds { from, to in
@@ -302,7 +302,8 @@ final class LSMStore: BaseStore, @unchecked Sendable {
                 }
                 records.next()
             }
-            if error == nil { rocksdb_sstfilewriter_finish(table, &error) }
+            guard error == nil else { return 0 }
+            return rangekeeper_finish_table(UnsafeMutableRawPointer(table), &error)
         }
     }
 

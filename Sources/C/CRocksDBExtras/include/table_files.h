@@ -13,9 +13,18 @@ extern "C" {
 /// `rocksdb_options_t`.
 void rangekeeper_write_with(void *files, const void *options);
 
-/// A file that is added with `ingestion`, a `rocksdb_ingestexternalfileoptions_t`, stays as it was synced: its place in
-/// the order of changes is in the manifest alone.
-void rangekeeper_ingest_unchanged(void *ingestion);
+/// Makes a database that is opened with `options`, a `rocksdb_options_t`, record the checksum of each new table file in
+/// its manifest. A database that is opened without this ignores the checksums.
+void rangekeeper_record_file_checksums(void *options);
+
+/// As `rocksdb_sstfilewriter_finish`, but returns the checksum of the bytes that were handed to the file system.
+/// `writer` is a `rocksdb_sstfilewriter_t` whose options record checksums.
+uint64_t rangekeeper_finish_table(void *writer, char **error);
+
+/// Moves a finished file into `database`, a `rocksdb_t`. The file stays as it was synced: its place in the order of
+/// changes is in the manifest alone, with `checksum`.
+void rangekeeper_ingest_table(void *database, const char *path, uint64_t checksum,
+                              int hides_from_snapshots, char **error);
 
 /// As `rocksdb_delete_file_in_range`, but `to` is not part of the range. `database` is a `rocksdb_t`.
 void rangekeeper_delete_files_in_range(void *database, const char *from, size_t from_count,
