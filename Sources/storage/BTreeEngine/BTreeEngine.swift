@@ -30,7 +30,7 @@ final class TreeStore: BaseStore, @unchecked Sendable {
     var path: String { tree.path }
     private let options: BTreeOptions
     /// The read transaction of the engine's owner thread. It is reset between reads, so that pages can be reused.
-    private let transaction: OpaquePointer
+    private var reader: TreeReader
     private var readDepth = 0
 
     init(path: String, options: BTreeOptions) throws(DatabaseError) {
@@ -40,16 +40,16 @@ final class TreeStore: BaseStore, @unchecked Sendable {
         self.options = options
         do throws(DatabaseError) {
             try EngineDirectory.synchronize(path)
-            transaction = try tree.beginRead()
+            reader = try tree.beginRead()
         } catch {
             tree.close()
             throw error
         }
-        mdb_txn_reset(transaction)
+        mdb_txn_reset(reader.transaction)
     }
 
     func close() {
-        mdb_txn_abort(transaction)
+        mdb_txn_abort(reader.transaction)
         tree.close()
     }
 
@@ -60,7 +60,7 @@ final class TreeStore: BaseStore, @unchecked Sendable {
     ) throws(DatabaseError) -> R {
         try beginRead()
         defer { endRead() }
-        return try tree.get(key, transaction, body)
+        return try tree.get(key, reader.view, body)
     }
 
     func withCursor(
@@ -69,17 +69,17 @@ final class TreeStore: BaseStore, @unchecked Sendable {
     ) throws(DatabaseError) {
         try beginRead()
         defer { endRead() }
-        try body(try TreeCursor(tree, transaction))
+        try body(TreeCursor(tree, reader.view))
     }
 
     private func beginRead() throws(DatabaseError) {
-        if readDepth == 0 { try tree.check(mdb_txn_renew(transaction), "read") }
+        if readDepth == 0 { try tree.renew(&reader) }
         readDepth += 1
     }
 
     private func endRead() {
         readDepth -= 1
-        if readDepth == 0 { mdb_txn_reset(transaction) }
+        if readDepth == 0 { mdb_txn_reset(reader.transaction) }
     }
 
     func state() throws(DatabaseError) -> any BaseState {
@@ -103,8 +103,8 @@ final class TreeStore: BaseStore, @unchecked Sendable {
     func firstPart(toClear ranges: [KeyRange]) throws(DatabaseError) -> [KeyRange]? {
         guard !ranges.isEmpty else { return nil }
         let reader = try tree.beginRead()
-        defer { mdb_txn_abort(reader) }
-        let cursor = try TreeCursor(tree, reader)
+        defer { mdb_txn_abort(reader.transaction) }
+        let cursor = TreeCursor(tree, reader.view)
         let pageBytes = Int(getpagesize())
         var budget = options.transactionBytesMax
         for (index, range) in ranges.enumerated() {
@@ -175,25 +175,25 @@ final class TreeStore: BaseStore, @unchecked Sendable {
 /// A read transaction, which pins the pages as of its start.
 final class TreeState: BaseState, @unchecked Sendable {
     private let tree: Tree
-    private let transaction: OpaquePointer
+    private let reader: TreeReader
 
-    init(_ tree: Tree, _ transaction: OpaquePointer) {
+    init(_ tree: Tree, _ reader: TreeReader) {
         self.tree = tree
-        self.transaction = transaction
+        self.reader = reader
     }
 
-    func release() { mdb_txn_abort(transaction) }
+    func release() { mdb_txn_abort(reader.transaction) }
 
     func get<R>(
         _ key: UnsafeRawBufferPointer, _ body: (UnsafeRawBufferPointer?) -> R
     ) throws(DatabaseError) -> R {
-        try tree.get(key, transaction, body)
+        try tree.get(key, reader.view, body)
     }
 
     func withCursor(
         to: UnsafeRawBufferPointer?, passing deletedMax: Int,
         _ body: (any BaseCursor) throws(DatabaseError) -> Void
     ) throws(DatabaseError) {
-        try body(try TreeCursor(tree, transaction))
+        try body(TreeCursor(tree, reader.view))
     }
 }

@@ -3,7 +3,7 @@ import StorageAPI
 public struct BTreeOptions: Sendable {
     /// Whether to refuse to start without the files of an earlier run.
     public var expectExisting = false
-    /// The address space reserved for the tree, which limits its size. Reserving takes no disk
+    /// The size of each of the tree's two maps, which limits its size. Reserving takes no disk
     /// space; if the system refuses, half is tried, and so on down to 1 GiB. Nil derives it from
     /// the size of the file system.
     public var mapBytes: Int?

@@ -55,7 +55,7 @@ struct FreePages {
     private func slice(freedBy transactions: ClosedRange<Int>) throws(DatabaseError) -> (
         pages: [Int], next: Int?
     ) {
-        let reader = try tree.beginRead()
+        let reader = try tree.beginRead().transaction
         defer { mdb_txn_abort(reader) }
         var cursor: OpaquePointer?
         try tree.check(mdb_cursor_open(reader, Self.database, &cursor), "read")

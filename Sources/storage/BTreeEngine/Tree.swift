@@ -1,4 +1,5 @@
 import CLMDB
+import CLMDBExtras
 import Glibc
 import KVBase
 import StorageAPI
@@ -11,6 +12,8 @@ final class Tree: @unchecked Sendable {
     let path: String
     let environment: OpaquePointer
     let database: MDB_dbi
+    /// The second map of the file, through which records are read. LMDB does not reveal its own.
+    let map: OpaquePointer
     let pacer: WriteRateLimiter?
     /// An upper bound on the bytes of memory that LMDB keeps until the tree is closed, which its largest transaction
     /// determines.
@@ -24,7 +27,7 @@ final class Tree: @unchecked Sendable {
             ?? BTreeOptions.mapBytes(forFileSystemOf: FileSystemSize(at: path)?.totalBytes ?? 0)
         while true {
             do throws(DatabaseError) {
-                (environment, database) = try Self.open(path, mapBytes, options.snapshotsMax)
+                (environment, database, map) = try Self.open(path, mapBytes, options.snapshotsMax)
                 return
             } catch  where error.message.contains(String(cString: strerror(ENOMEM))) {
                 mapBytes /= 2
@@ -33,47 +36,9 @@ final class Tree: @unchecked Sendable {
         }
     }
 
-    func close() { mdb_env_close(environment) }
-
-    /// Begins a read transaction, which any thread may use, one at a time.
-    func beginRead() throws(DatabaseError) -> OpaquePointer {
-        var transaction: OpaquePointer?
-        try check(mdb_txn_begin(environment, nil, UInt32(MDB_RDONLY), &transaction), "read")
-        guard let transaction else { throw error(EINVAL, "read") }
-        return transaction
-    }
-
-    /// Calls `body` with the value of `key` as `transaction` sees it, or with nil.
-    func get<R>(
-        _ key: UnsafeRawBufferPointer, _ transaction: OpaquePointer,
-        _ body: (UnsafeRawBufferPointer?) -> R
-    ) throws(DatabaseError) -> R {
-        guard !key.isEmpty else { return body(nil) }
-        var name = MDB_val(Bucket.name(of: key))
-        var data = MDB_val()
-        let code = mdb_get(transaction, database, &name, &data)
-        if code == MDB_NOTFOUND { return body(nil) }
-        try check(code, "read")
-        let content = try content(data.bytes, of: Bucket.name(of: key))
-        guard Bucket.isLong(key) else { return body(content) }
-        let wanted = Bucket.rest(of: key)
-        var reader = Bucket.Reader(content)
-        while let record = reader.next() {
-            let order = compareBytes(record.rest, wanted)
-            if order == 0 { return body(record.value) }
-            if order > 0 { break }
-        }
-        if reader.isDamaged { throw damage(in: Bucket.name(of: key)) }
-        return body(nil)
-    }
-
-    /// Returns the content of the value stored under `name`, and throws if its checksum does not
-    /// match.
-    func content(
-        _ stored: UnsafeRawBufferPointer, of name: UnsafeRawBufferPointer
-    ) throws(DatabaseError) -> UnsafeRawBufferPointer {
-        guard let content = ChecksummedValue.open(stored, of: name) else { throw damage(in: name) }
-        return content
+    func close() {
+        rangekeeper_tree_map_close(map)
+        mdb_env_close(environment)
     }
 
     /// Returns an upper estimate, in bytes, of the pages that a transaction changes to apply `writes`, once the
@@ -170,7 +135,7 @@ final class Tree: @unchecked Sendable {
 
     private static func open(
         _ path: String, _ mapBytes: Int, _ snapshotsMax: Int
-    ) throws(DatabaseError) -> (OpaquePointer, MDB_dbi) {
+    ) throws(DatabaseError) -> (OpaquePointer, MDB_dbi, map: OpaquePointer) {
         var created: OpaquePointer?
         var code = mdb_env_create(&created)
         guard code == 0, let environment = created else { throw error(code, "open", path) }
@@ -202,7 +167,13 @@ final class Tree: @unchecked Sendable {
                 .damaged,
                 "cannot open \(path): data.mdb is truncated (shorter than the B-tree it contains)")
         }
-        return (environment, database)
+        var map: OpaquePointer?
+        code = rangekeeper_tree_map_open(UnsafeMutableRawPointer(environment), &map)
+        guard let map else {
+            mdb_env_close(environment)
+            throw error(code, "open", path)
+        }
+        return (environment, database, map)
     }
 }
 

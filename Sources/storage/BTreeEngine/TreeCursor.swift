@@ -1,12 +1,12 @@
-import CLMDB
+import CLMDBExtras
 import KVBase
 import StorageOverlay
 
-/// Iterates forward over the tree as one transaction sees it. Keys and values are valid until the
+/// Iterates forward over the tree as one commit left it. Keys and values are valid until the
 /// next move.
 final class TreeCursor: BaseCursor {
     private let tree: Tree
-    private let cursor: OpaquePointer
+    private var cursor: PageCursor
     private var bucket: Bucket.Reader?
     /// The buffer for the whole key of a record in a bucket: the bucket's name, then the rest.
     private var longKey = UnsafeMutableRawBufferPointer(start: nil, count: 0)
@@ -15,21 +15,16 @@ final class TreeCursor: BaseCursor {
     private(set) var isValid = false
     private(set) var value = UnsafeRawBufferPointer(start: nil, count: 0)
 
-    init(_ tree: Tree, _ transaction: OpaquePointer) throws(DatabaseError) {
+    init(_ tree: Tree, _ view: TreeView) {
         self.tree = tree
-        var opened: OpaquePointer?
-        try tree.check(mdb_cursor_open(transaction, tree.database, &opened), "scan")
-        cursor = opened!
+        cursor = PageCursor(view)
     }
 
     /// Always 0, because the tree keeps no tombstones.
     var deletedCount: Int { 0 }
     var stop: Bytes? { nil }
 
-    deinit {
-        mdb_cursor_close(cursor)
-        longKey.deallocate()
-    }
+    deinit { longKey.deallocate() }
 
     /// The current key. Precondition: `isValid`.
     var key: UnsafeRawBufferPointer {
@@ -40,8 +35,10 @@ final class TreeCursor: BaseCursor {
 
     /// Moves to the first record whose key is not below `from`.
     func seek(_ from: UnsafeRawBufferPointer) throws(DatabaseError) {
-        let name = Bucket.name(of: from)
-        try move(from.isEmpty ? MDB_FIRST : MDB_SET_RANGE, name)
+        try tree.seek(&cursor, to: Bucket.name(of: from))
+        // A damaged key may have moved the first record to just before the start.
+        if cursor.before.exists { _ = try tree.content(of: cursor.before) }
+        try load()
         guard Bucket.isLong(from) else { return }
         // Skip the bucket's records that are below `from`.
         while isValid, compareBytes(key, from) < 0 { try next() }
@@ -49,32 +46,28 @@ final class TreeCursor: BaseCursor {
 
     func next() throws(DatabaseError) {
         if bucket != nil, try nextInBucket() { return }
-        try move(MDB_NEXT, UnsafeRawBufferPointer(start: nil, count: 0))
+        try tree.advance(&cursor)
+        try load()
     }
 
-    private func move(
-        _ operation: MDB_cursor_op, _ target: UnsafeRawBufferPointer
-    ) throws(DatabaseError) {
-        var operation = operation
-        var name = MDB_val(target)
+    /// Verifies the LMDB record at the page cursor, and makes it current, or the first record in it if it is a bucket.
+    private func load() throws(DatabaseError) {
         while true {
-            var data = MDB_val()
-            let code = mdb_cursor_get(cursor, &name, &data, operation)
+            let record = cursor.record
             bucket = nil
-            isValid = code == 0
-            if code == MDB_NOTFOUND { return }
-            try tree.check(code, "scan")
-            let content = try tree.content(data.bytes, of: name.bytes)
-            guard Bucket.isLong(name.bytes) else {
-                shortKey = name.bytes
+            isValid = record.exists
+            guard isValid else { return }
+            let content = try tree.content(of: record)
+            guard Bucket.isLong(record.name) else {
+                shortKey = record.name
                 value = content
                 return
             }
             bucket = Bucket.Reader(content)
             reserveLongKey(Bucket.nameBytes)
-            longKey.copyMemory(from: name.bytes)
+            longKey.copyMemory(from: record.name)
             if try nextInBucket() { return }
-            operation = MDB_NEXT
+            try tree.advance(&cursor)
         }
     }
 

@@ -1,7 +1,8 @@
-// Reading the tree at rest: first its file, for what the device cannot read any more, then every record
-// with its checksum (docs/internals/scrub.md).
+// Reading the tree at rest: first its file, for what the device cannot read any more, then every page
+// and every record's checksum (docs/internals/scrub.md).
 
 import CLMDB
+import CLMDBExtras
 import Glibc
 import KVBase
 import StorageAPI
@@ -53,42 +54,31 @@ extension TreeStore {
 }
 
 extension Tree {
-    /// Verifies the checksums and order of about `bytesMax` bytes of records after the LMDB key `name`. Returns the
+    /// Verifies the pages and checksums of about `bytesMax` bytes of records after the LMDB key `name`. Returns the
     /// bytes checked and the last key, which is nil at the end of the tree. Each call has its own transaction, since a
     /// long transaction would keep freed pages from being reused.
     fileprivate func verify(
         behind name: Bytes, bytesMax: Int
     ) throws(DatabaseError) -> (bytes: Int, last: Bytes?) {
-        let transaction = try beginRead()
-        defer { mdb_txn_abort(transaction) }
-        var opened: OpaquePointer?
-        try check(mdb_cursor_open(transaction, database, &opened), "scrub")
-        let cursor = opened!
-        defer { mdb_cursor_close(cursor) }
-        var last = name
-        var bytes = 0
-        var code = name.isEmpty ? first(cursor) : name.withUnsafeBytes { seekAfter(cursor, $0) }
-        while code == 0 {
-            guard bytes < bytesMax else { return (bytes, last) }
-            var found = MDB_val()
-            var data = MDB_val()
-            try check(mdb_cursor_get(cursor, &found, &data, MDB_GET_CURRENT), "scrub")
-            let content = try content(data.bytes, of: found.bytes)
-            let isBehind = last.withUnsafeBytes { compareBytes($0, found.bytes) } < 0
-            guard isBehind, Bucket.isWhole(content, of: found.bytes) else {
-                throw damage(in: found.bytes)
+        let reader = try beginRead()
+        defer { mdb_txn_abort(reader.transaction) }
+        var cursor = PageCursor(reader.view, checksWholePath: true)
+        try name.withRawBytes { (name) throws(DatabaseError) in
+            try seek(&cursor, to: name)
+            if cursor.record.exists, compareBytes(cursor.record.name, name) == 0 {
+                try advance(&cursor)
             }
-            bytes += found.mv_size + data.mv_size
-            last = Bytes(found.bytes)
-            code = mdb_cursor_get(cursor, &found, &data, MDB_NEXT)
         }
-        if code != MDB_NOTFOUND { try check(code, "scrub") }
+        var bytes = 0
+        while cursor.record.exists {
+            let record = cursor.record
+            guard Bucket.isWhole(try content(of: record), of: record.name) else {
+                throw damage(in: record.name)
+            }
+            bytes += record.key_count + record.value_count
+            guard bytes < bytesMax else { return (bytes, Bytes(record.name)) }
+            try advance(&cursor)
+        }
         return (bytes, nil)
-    }
-
-    private func first(_ cursor: OpaquePointer) -> Int32 {
-        var name = MDB_val()
-        var data = MDB_val()
-        return mdb_cursor_get(cursor, &name, &data, MDB_FIRST)
     }
 }

@@ -1,6 +1,10 @@
 // Writing recent changes and slices into the tree, in transactions that are synced when they commit.
+//
+// LMDB would follow a damaged page to the wrong position, or copy it into pages that look intact. So before each
+// change, a `PageCursor` checks the pages that lead to it, in the tree that the transaction began with.
 
 import CLMDB
+import CLMDBExtras
 import Glibc
 import KVBase
 import StorageAPI
@@ -11,10 +15,10 @@ extension Tree {
     /// Writes all of `writes` atomically and durably. After an error the tree is unchanged.
     func write(_ writes: FrozenWrites) throws(DatabaseError) {
         keptBytes.max(changedBytes(by: writes.size), ordering: .relaxed)
-        try commit { (transaction) throws(DatabaseError) in
-            for range in writes.deleted.ranges { try deleteRange(range, transaction) }
+        try commit { (transaction, pages) throws(DatabaseError) in
+            for range in writes.deleted.ranges { try deleteRange(range, transaction, &pages) }
             let records = RecentCursor([writes], from: UnsafeRawBufferPointer(start: nil, count: 0))
-            while records.isValid { try writeNext(of: records, transaction) }
+            while records.isValid { try writeNext(of: records, transaction, &pages) }
             return changedBytes(by: writes.size)
         }
     }
@@ -32,13 +36,13 @@ extension Tree {
         var cleared = slice.cleared
         while records.isValid || !cleared.isEmpty {
             let bytesMax = min(pacer?.stepBytes ?? .max, Self.sliceTransactionBytes)
-            try commit { (transaction) throws(DatabaseError) in
-                while let range = cleared.popLast() { try deleteRange(range, transaction) }
+            try commit { (transaction, pages) throws(DatabaseError) in
+                while let range = cleared.popLast() { try deleteRange(range, transaction, &pages) }
                 var size = RecentSize()
                 while records.isValid, size.keys < keysMax, size.byteCount < bytesMax {
                     size.keys += 1
                     size.byteCount += records.key.count + (records.value?.count ?? 0)
-                    try writeNext(of: records, transaction)
+                    try writeNext(of: records, transaction, &pages)
                 }
                 keptBytes.max(changedBytes(by: size), ordering: .relaxed)
                 return size.byteCount
@@ -49,14 +53,17 @@ extension Tree {
     /// Runs `body` in a write transaction and commits it. `body` returns the bytes that count
     /// towards the rate limiter's minimum rate.
     private func commit(
-        _ body: (_ transaction: OpaquePointer) throws(DatabaseError) -> Int
+        _ body: (_ transaction: OpaquePointer, _ pages: inout PageCursor) throws(DatabaseError) ->
+            Int
     ) throws(DatabaseError) {
         var begun: OpaquePointer?
         try check(mdb_txn_begin(environment, nil, 0, &begun), "write to")
         let transaction = begun!
+        let view = rangekeeper_tree_view_of_writer(map, UnsafeMutableRawPointer(transaction))
+        var pages = PageCursor(view, checksWholePath: true)
         let bytes: Int
         do throws(DatabaseError) {
-            bytes = try body(transaction)
+            bytes = try body(transaction, &pages)
         } catch {
             mdb_txn_abort(transaction)
             throw error
@@ -68,8 +75,10 @@ extension Tree {
 
     /// Writes the cursor's current change and advances. For a long key, it writes all changes in that key's `Bucket`.
     private func writeNext(
-        of records: some ChangeCursor, _ transaction: OpaquePointer
+        of records: some ChangeCursor, _ transaction: OpaquePointer, _ pages: inout PageCursor
     ) throws(DatabaseError) {
+        try seek(&pages, to: Bucket.name(of: records.key))
+        if records.value == nil { try willDelete(at: &pages) }
         guard !Bucket.isLong(records.key) else { return try mergeBucket(records, transaction) }
         if let value = records.value {
             try check(put(records.key, value, transaction), "write to")
@@ -124,8 +133,9 @@ extension Tree {
     }
 
     private func deleteRange(
-        _ range: KeyRange, _ transaction: OpaquePointer
+        _ range: KeyRange, _ transaction: OpaquePointer, _ pages: inout PageCursor
     ) throws(DatabaseError) {
+        try checkPages(of: range, &pages)
         var opened: OpaquePointer?
         try check(mdb_cursor_open(transaction, database, &opened), "write to")
         let cursor = opened!
@@ -171,7 +181,19 @@ extension Tree {
         if code != MDB_NOTFOUND { try check(code, "write to") }
     }
 
-    func seekAfter(_ cursor: OpaquePointer, _ name: UnsafeRawBufferPointer) -> Int32 {
+    private func checkPages(of range: KeyRange, _ pages: inout PageCursor) throws(DatabaseError) {
+        try range.start.withRawBytes { (start) throws(DatabaseError) in
+            try seek(&pages, to: Bucket.name(of: start))
+        }
+        while pages.record.exists {
+            let name = pages.record.name
+            if let end = range.end, end.withUnsafeBytes({ compareBytes(name, $0) }) >= 0 { return }
+            try willDelete(at: &pages)
+            try advance(&pages)
+        }
+    }
+
+    private func seekAfter(_ cursor: OpaquePointer, _ name: UnsafeRawBufferPointer) -> Int32 {
         var found = MDB_val(name)
         var data = MDB_val()
         var code = mdb_cursor_get(cursor, &found, &data, MDB_SET_RANGE)

@@ -95,11 +95,12 @@ final class CountingLimiter: ScrubRateLimiter {
     }
 
     /// Of short records half of a file is its filter and index, which are in several blocks.
-    @Test func aDamagedFilterOrIndexIsFoundAndHidesNoRecord() throws {
+    @Test(arguments: [true, false])
+    func aDamagedFilterOrIndexIsFoundAndHidesNoRecord(hasFileChecksum: Bool) throws {
         let directory = TemporaryDirectory()
         let path = directory.path + "/engine"
         let keys = (0..<8_000).map { Bytes("\(100_000 + $0)".utf8) }
-        var engine = try LSMEngine(path: path)
+        var engine = try openLSM(path, recordsFileChecksums: hasFileChecksum)
         var batch = EngineBatch()
         for key in keys { batch.put(key, [1]) }
         try engine.apply(batch)
@@ -124,6 +125,65 @@ final class CountingLimiter: ScrubRateLimiter {
             }
             try overwrite(table, index, content[index])
         }
+    }
+
+    /// Each block of the older file has a valid checksum, and the same place as in the newer one.
+    @Test func staleBlocksAreFound() throws {
+        let directory = TemporaryDirectory()
+        let path = directory.path + "/engine"
+        let engine = try LSMEngine(path: path)
+        defer { engine.close() }
+        var random = SeededRandom(seed: 1)
+        for _ in 0..<2 {
+            var batch = EngineBatch()
+            for number in 0..<20 as Range<UInt8> {
+                batch.put([number], (0..<9_000).map { _ in UInt8(random.below(256)) })
+            }
+            try engine.apply(batch)
+            try engine.checkpoint()
+        }
+        let names = engine.store.liveFiles()
+        try #require(names.count == 2)
+        let (old, new) = (directory.read("engine" + names[0]), directory.read("engine" + names[1]))
+        // Each record has its own block, in which three lengths and the key take 13 bytes before the value.
+        let value = try #require(try engine.value(of: [1]))
+        let block = try #require(new.firstRange(of: value)).lowerBound - 13
+        try #require(old[block..<block + 13] == new[block..<block + 13])
+        #expect(try engine.scrub(CountingLimiter()))
+        let file = try FileHandle(forUpdating: URL(filePath: path + names[1]))
+        try file.write(contentsOf: Data(old[..<block]))
+        try file.close()
+        let error = #expect(throws: DatabaseError.self) { try engine.scrub(CountingLimiter()) }
+        #expect(error?.fault == .damaged)
+        #expect(error?.message.contains(names[1]) == true)
+    }
+
+    /// An upgrade, a rollback, and the upgrade again.
+    @Test func filesWithAndWithoutChecksumsPass() throws {
+        let directory = TemporaryDirectory()
+        var expected: [Bool] = []
+        for (number, records) in [false, true, false, true].enumerated() {
+            let engine = try openLSM(directory.path + "/engine", recordsFileChecksums: records)
+            defer { engine.close() }
+            var batch = EngineBatch()
+            batch.put([UInt8(number)], [1])
+            try engine.apply(batch)
+            try engine.checkpoint()
+            expected.append(records)
+            #expect(engine.store.liveChecksums().map { $0.checksum != nil } == expected)
+            #expect(try engine.scrub(CountingLimiter()))
+            #expect(try engine.records().count == expected.count)
+            guard expected.count == 4 else { continue }
+            engine.store.compact([KeyRange(start: [], end: [255])])
+            #expect(engine.store.liveChecksums().allSatisfy { $0.checksum != nil })
+            #expect(try engine.scrub(CountingLimiter()))
+        }
+    }
+
+    private func openLSM(_ path: String, recordsFileChecksums: Bool) throws -> LSMEngine {
+        var options = LSMOptions()
+        options.recordsFileChecksums = recordsFileChecksums
+        return try LSMEngine(path: path, options: options)
     }
 
     /// Of a short record, of one in pages of its own, and of two long keys in one bucket: no changed byte is
@@ -167,14 +227,9 @@ final class CountingLimiter: ScrubRateLimiter {
             }
             expectFound("scrub") { _ = try engine.scrub(CountingLimiter()) }
             expectFound("scan") { _ = try engine.records() }
-            // A changed key of LMDB is found by those that pass it; who asks for the old one misses it.
-            if !mark.hasSuffix("-key") {
-                let record = try #require(
-                    records.first {
-                        ($0.key + $0.value).firstRange(of: Bytes(mark.utf8)) != nil
-                    })
-                expectFound("get") { _ = try engine.value(of: record.key) }
-            }
+            let record = try #require(
+                records.first { ($0.key + $0.value).firstRange(of: Bytes(mark.utf8)) != nil })
+            expectFound("get") { _ = try engine.value(of: record.key) }
             try overwrite(file, index, content[index])
         }
         #expect(try engine.scrub(CountingLimiter()))
