@@ -135,14 +135,17 @@ package.targets += [
 ]
 
 // Source of this repository: one text, which is written into finished programs; the pages of the console; what
-// RocksDB's C interface leaves out; the sandbox around Lua; and one instruction of the processor.
+// the engines' interfaces leave out; the sandbox around Lua; and one instruction of the processor.
 package.targets += [
     .systemLibrary(name: "CPrefetch", path: "Sources/C/CPrefetch"),
     .target(name: "CRevision", path: "Sources/C/CRevision"),
     .target(name: "CConsole", path: "Sources/C/CConsole"),
     .target(
         name: "CRocksDBExtras", path: "Sources/C/CRocksDBExtras",
-        linkerSettings: [.linkedLibrary("rocksdb")]),
+        linkerSettings: [.linkedLibrary("rocksdb"), .linkedLibrary("isal")]),
+    .target(
+        name: "CLMDBExtras", path: "Sources/C/CLMDBExtras",
+        linkerSettings: [.linkedLibrary("lmdb")]),
     .target(
         name: "CLua", path: "Sources/C/CLua",
         linkerSettings: ["lua5.1", "lua5.1-cjson", "lua5.1-bitop", "m"].map { .linkedLibrary($0) }),
@@ -201,7 +204,7 @@ package.targets += [
         ["KVBase", "Threads", "StorageAPI", "StorageOverlay", "CRocksDB", "CRocksDBExtras"]),
     part(
         "storage/BTreeEngine",
-        ["KVBase", "Threads", "Checksum", "StorageAPI", "StorageOverlay", "CLMDB"]),
+        ["KVBase", "Threads", "Checksum", "StorageAPI", "StorageOverlay", "CLMDB", "CLMDBExtras"]),
 ]
 
 // Raft, its log on disk, and quorum replication.

@@ -60,7 +60,7 @@ enum Rules {
     /// Each C module and the one target that imports it.
     static let ownerOfCModule = [
         "CRocksDB": "LSMEngine", "CRocksDBExtras": "LSMEngine", "CLMDB": "BTreeEngine",
-        "CUV": "EventLoop",
+        "CLMDBExtras": "BTreeEngine", "CUV": "EventLoop",
         "CSystemd": "SystemdSupport", "CMicroHTTPD": "AdminHTTP", "CISAL": "Checksum",
         "COpenSSL": "Cryptography", "CZlib": "Compression",
         "CRevision": "BuildInfo", "CConsole": "ControllerRuntime", "CZstd": "Compression",
