@@ -62,7 +62,7 @@ public struct SimulatedFleet {
         settings: ControllerSettings, paces: FleetTimings, traffic: any FleetTraffic,
         wallClock: UInt64
     ) {
-        self.settings = settings
+        self.settings = settings.withoutVerifications
         model = Fleet(timings: paces)
         model.traffic = traffic
         meter = nil
@@ -97,7 +97,7 @@ public struct SimulatedFleet {
     /// Creates a simulation from a copy of a real cluster's state. Nodes without a heartbeat in it count as dead.
     /// Throws `.newer` if a later release wrote its metadata.
     init(_ copy: ClusterCopy, paces: FleetTimings) throws(DatabaseError) {
-        settings = copy.settings
+        settings = copy.settings.withoutVerifications
         model = Fleet(timings: paces)
         meter = nil
         store = SimulatedMetadata(revision: copy.revision, records: copy.records)
@@ -357,6 +357,7 @@ public struct SimulatedFleet {
                 return outcome
             }
             waiting.append(.outcomes(connection, outcomes))
+            reportDigests(requestedBy: commands)
         case .response(_, let error):
             if let error { failure = "a request was refused: \(error)" }
             responseCount += 1
@@ -372,11 +373,35 @@ public struct SimulatedFleet {
         }
     }
 
+    /// Sends the heartbeats with which the members of a group report the digests for a new replica at once.
+    private mutating func reportDigests(requestedBy commands: NodeCommands) {
+        var reporters: Set<Int> = []
+        for command in commands.commands {
+            guard case .shard(let id, .verify) = command.action, let group = model.groups[id],
+                !group.learners.isEmpty
+            else { continue }
+            reporters.formUnion(group.members.compactMap { model.locate($0, of: id)?.node })
+        }
+        for index in reporters.sorted() where !model.nodes[index].isCutOff {
+            let heartbeat = model.heartbeat(of: index)
+            waiting.append(.heartbeat(model.nodes[index].link, heartbeat))
+        }
+    }
+
     /// Returns the shards that the controller's map assigns to `group`, as the response to `.listShards`. Simulated
     /// groups lose nothing in a quorum recovery, so they always match the map.
     private func shards(of group: GroupID) -> [ShardInventory] {
         controller.shards.elements.filter { $0.group == group }.map {
             ShardInventory(shard: $0, partitioning: .range, ownership: .owned)
         }
+    }
+}
+
+extension ControllerSettings {
+    /// Simulated replicas never differ, so periodic verifications would only add events to forecasts.
+    fileprivate var withoutVerifications: ControllerSettings {
+        var settings = self
+        settings.verifyPeriod = .zero
+        return settings
     }
 }

@@ -91,7 +91,7 @@ extension ClusterSimulation {
                 held.copiedBytes[command.shard] = 0
                 schedule(.milliseconds(1 + random.below(30)), .copyChunk(group))
             }
-            if effect.verified != nil { digest(command.shard, command.epoch, group) }
+            if effect.verified != nil { digest(for: command, group) }
             return (nil, effect.floor)
         } catch {
             trace("[group] \(group) refused \(command): \(error.message)")
@@ -190,8 +190,11 @@ extension ClusterSimulation {
         return report.groups.isEmpty ? nil : report
     }
 
-    private func digest(_ shard: ShardID, _ epoch: Epoch, _ group: GroupID) {
-        for (position, var digest) in fleet.digests(of: shard, epoch, in: group) {
+    private func digest(for command: ShardCommand, _ group: GroupID) {
+        let shard = command.shard
+        let hasLearner = fleet.groups[group]?.learners.isEmpty == false
+        for (position, var digest) in fleet.digests(of: shard, command.epoch, in: group) {
+            if case .inspect = command { digest.collections = CollectionReport() }
             digest.records = 100
             if case .importing(.archive, _, _) = states[group]?.state.shards[shard]?.phase {
                 digest.digest = archivedDigest
@@ -199,7 +202,7 @@ extension ClusterSimulation {
             if digest.replica == corruptReplica { digest.digest = 13 }
             shells[position].digestsAsked[shard] = digest.index
             schedule(
-                digestTime + .milliseconds(1 + random.below(80)),
+                digestTime + .milliseconds(hasLearner ? 1 : 1 + random.below(80)),
                 .digested(position, incarnation: nodes[position].incarnation, digest))
         }
     }

@@ -23,6 +23,7 @@ final class ClusterSimulation {
         var settings = {
             var settings = ControllerSettings(name: "controller-1")
             settings.releaseAfter = .milliseconds(100)
+            settings.verifyPeriod = .zero
             return settings
         }()
         /// Of 1,000 frames between node and controller.
@@ -327,9 +328,11 @@ final class ClusterSimulation {
             guard nodes[index].isRunning, nodes[index].incarnation == incarnation,
                 shells[index].digestsAsked[digest.shard] == digest.index
             else { return }
-            // Only the latest is kept, so the controller must cope with digests that it missed.
+            // Except for a replacement, only the latest is kept, so the controller must cope with digests that it missed.
+            let keepsEarlier = fleet.groups[digest.group]?.learners.isEmpty == false
             fleet.nodes[index].updateReplica(of: digest.group) {
-                if $0.id == digest.replica { $0.digests = [digest] }
+                guard $0.id == digest.replica else { return }
+                if keepsEarlier { $0.add(digest) } else { $0.digests = [digest] }
             }
             beat(index)
         case .checkFormatVersions(let life): if life == self.life { checkFormatVersions() }

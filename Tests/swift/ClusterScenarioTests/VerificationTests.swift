@@ -89,6 +89,11 @@ extension TestCluster {
         return try operation.view()
     }
 
+    fileprivate func holders() throws -> [String] {
+        let group = try #require(shards().first).group
+        return try placement()[group] ?? []
+    }
+
     fileprivate func verifiedBytes() throws -> Int {
         try nodeNames.reduce(0) { try $0 + scrubbedBytes(of: $1) }
     }
@@ -144,8 +149,32 @@ extension TestCluster {
         #expect(findings.divergentShards.map(\.nodes) == [[node]])
         #expect(findings.divergentShards.map(\.hasMajority) == [true])
 
-        if isLeader { try cluster.makeLeader(members.followers[0]) }
-        try cluster.complete(API.Replace(node: node, group: members.group))
+        try cluster.set("repair.after", "2s")
+        try cluster.poll("the repair") { try !cluster.holders().contains(node) }
+        #expect(try cluster.verify("t").verification?.records == 100)
+        try table.verify()
+    }
+
+    @Test func aCopyOfADamagedFollowerGetsNoVote() throws {
+        let cluster = try TestCluster()
+        let table = try ModelTable(cluster)
+        try table.fill(100, valueBytes: 100)
+        try cluster.waitUntilReplicated()
+        let members = try cluster.members()
+        let (damaged, dead) = (members.followers[0], members.followers[1])
+        cluster.simulation.replicaInvariants.isPastLost = true
+        try cluster.simulation.node(named: damaged)?.loseFirstRecord(of: cluster.tableID("t"))
+        try cluster.crash(dead)
+
+        let replacement = try cluster.begin(API.Replace(node: dead, group: members.group))
+        try cluster.run(for: .seconds(20))
+        try #require(!replacement.isFinished)
+        #expect(try cluster.holders().contains(dead))
+
+        try replacement.cancel(in: .catchingUp)
+        try replacement.waitForEnd(.cancelled)
+        try cluster.run(for: .seconds(3))
+        try cluster.complete(API.Replace(node: damaged, group: members.group))
         #expect(try cluster.verify("t").verification?.records == 100)
         try table.verify()
     }

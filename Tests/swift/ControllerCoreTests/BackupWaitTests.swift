@@ -22,6 +22,8 @@ import Testing
 
     init() throws {
         machine = try #require(ReplicaReplacement(at: .catchingUp))
+        // A group without shards needs no comparison.
+        for id: UInt32 in [1, 2] { cluster.shards.remove(ShardID(id)) }
         cluster.groups.observe(newcomer: FakeClusterState.report(of: record.new.replica))
         cluster.report(members: [(14, .learner, match: 1_000)])
         for node: UInt32 in [1, 2, 4] { report(BackupReport(lacking: [group]), on: node) }

@@ -23,6 +23,7 @@ struct FakeClusterState {
     var pendingRepairs: [(group: GroupID, node: NodeID)] = []
     var disksAwaitedByRepairs: [Placement] = []
     var obstacle: String?
+    var verdicts = ReplicaVerdicts()
 
     /// With a quorum policy, the groups have no leader.
     init(quorum: QuorumPolicy? = nil) {

@@ -201,7 +201,8 @@ private final class CopyBench {
 
     /// A few entries may stand for gigabytes of a moved shard.
     @Test func aLearnerThatLacksOldEntriesDoesNotVote() throws {
-        let cluster = try CopyBench()
+        // These nodes compute no digests.
+        let cluster = try CopyBench(formatVersion: .seventh)
         cluster.learner = (5, nil)
         cluster.pass(5)
         #expect(cluster.step == .catchingUp)

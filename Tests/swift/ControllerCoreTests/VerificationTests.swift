@@ -10,6 +10,9 @@ import Testing
 private struct DescribedCluster: VerifiedCluster {
     var shards: [VerifiedShard] = []
 
+    var verdicts = ReplicaVerdicts()
+    var hasRequestedVerification = false
+
     var quorumTableCount: Int { 0 }
     var verifiableShards: [Shard] { shards.map(\.shard) }
 

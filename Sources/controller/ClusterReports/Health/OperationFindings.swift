@@ -37,7 +37,8 @@ extension ClusterViews {
             {
                 // Its note only reports progress. If the drain is blocked, the drain has the finding.
                 continue
-            } else if !operation.note.isEmpty,
+            } else if !operation.note.isEmpty, !record.isPeriodicVerification,
+                !operation.isDisputed,
                 record.work == nil
                     || HealthPolicy.isStepBlocked(since: record.changedAt, now: wallClock)
             {
@@ -78,7 +79,33 @@ extension ClusterViews {
                     "kvctl ops show \(first), then kvctl ops apply \(first) or kvctl ops cancel "
                     + "\(first)")
         }
-        return findings + failedDecommissions()
+        return findings + failedDecommissions() + divergedReplicaFindings()
+    }
+
+    private func divergedReplicaFindings() -> [Finding] {
+        var findings: [Finding] = []
+        for diverged in controller.records.divergedReplicas {
+            let group = diverged.group
+            let names = diverged.nodes.compactMap { controller.nodes[$0]?.record.name }
+                .joined(separator: ", ")
+            let replace = "kvctl replace --group \(group) --replica NODE"
+            var text = "the records of group \(group) on \(names) differ from those of the majority"
+            var advice =
+                "repair replaces the replica if a node is free; otherwise add one, or: \(replace)"
+            if let shard = diverged.disputedShard {
+                text =
+                    "the replicas of group \(group) on \(names) have different records of shard \(shard), and no majority agrees"
+                let blocked = openOperations.first { $0.isDisputed && $0.record.group == group }
+                let cancel = blocked.map { "kvctl ops cancel \($0.record.id); then: " } ?? ""
+                advice =
+                    "start any replica that is down; or give up the one that you distrust: "
+                    + cancel + replace
+            }
+            findings.add(
+                .replicasDiverged, .critical, about: [.group(group)],
+                related: diverged.nodes.map { subject($0) }, text: text, advice: advice)
+        }
+        return findings
     }
 
     /// Reports the decommissions that have failed and left a node with replicas and weight 0. A later decommission of

@@ -10,7 +10,10 @@ struct LoadRecorder: Sendable {
     mutating func observe(_ report: LoadReport, of node: NodeID, _ cluster: inout ClusterRecords) {
         let now = cluster.now
         // The CPU time of copies says nothing about requests.
-        if let timings = report.timings, cluster.operations.open.allSatisfy(\.isProposed) {
+        if let timings = report.timings,
+            cluster.operations.open.allSatisfy({ $0.isProposed || $0.record.isPeriodicVerification }
+            )
+        {
             cluster.prices.add(timings, now: now)
         }
         let load = report.priced(at: cluster.prices.price)
@@ -56,7 +59,20 @@ struct LoadRecorder: Sendable {
             wakeMove(of: report.shard, &cluster)
         }
         for digest in heartbeat.digests {
-            if cluster.shards.observe(digest) { wakeMove(of: digest.shard, &cluster) }
+            let isNew = cluster.shards.digests[digest.shard]?.contains(digest) != true
+            guard cluster.shards.observe(digest) else { continue }
+            wakeMove(of: digest.shard, &cluster)
+            if isNew, let status = cluster.operations.working(on: digest.group), status.isComparing
+            {
+                cluster.operations.wake(status.record.id)
+            }
+        }
+        // A voter that catches up from a snapshot becomes a copy of another replica.
+        for report in heartbeat.replicas where report.state == .restoring {
+            guard cluster.formatVersion >= .replicaComparisons,
+                cluster.groups[report.group]?.placementIndex(replica: report.replica) != nil
+            else { continue }
+            cluster.record(.unconfirmed(report.replica), in: report.group)
         }
     }
 

@@ -69,3 +69,33 @@ extension ClusterState {
         groups[id]?.leaderReport?.applied ?? .none
     }
 }
+
+/// Counts the digests that a group's voters computed of one shard at one log position.
+struct DigestTally {
+    private let votes: [ShardDigest]
+    private let replicaCount: Int
+    private let verdicts: ReplicaVerdicts
+
+    init(_ votes: [ShardDigest], of replicaCount: Int, _ verdicts: ReplicaVerdicts) {
+        (self.votes, self.replicaCount, self.verdicts) = (votes, replicaCount, verdicts)
+    }
+
+    /// Returns how many replicas have these records independently. An unconfirmed copy does not count.
+    func witnesses(of digest: ShardDigest) -> Int {
+        votes.count { $0.hasSameRecords(as: digest) && !verdicts.isUnconfirmed($0.replica) }
+    }
+
+    /// The records for which a majority of the group are witnesses, if there are any.
+    var majority: ShardDigest? { votes.first { witnesses(of: $0) > replicaCount / 2 } }
+
+    /// Returns the records that all voters have, apart from those that were outvoted earlier or have the same records
+    /// as the replica that an operator distrusts. Returns nil if the remaining voters differ.
+    func consensus(distrusting replica: ReplicaID?) -> ShardDigest? {
+        let wrong = votes.first { $0.replica == replica }
+        let trusted = votes.filter {
+            !verdicts.isOutvoted($0.replica) && wrong?.hasSameRecords(as: $0) != true
+        }
+        let remaining = trusted.isEmpty ? votes : trusted
+        return remaining.first.flatMap { remaining.allSatisfy($0.hasSameRecords) ? $0 : nil }
+    }
+}

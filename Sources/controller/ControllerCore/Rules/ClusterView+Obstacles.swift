@@ -72,7 +72,9 @@ extension ClusterView {
     var isFreeToRebalance: Bool {
         mode(of: .rebalance) != .off && now - activeSince >= runtime.time(.rebalanceQuiet)
             && !operations.open.contains {
-                $0.isProposed ? $0.record.rule == .rebalance : makesProgress($0)
+                $0.isProposed
+                    ? $0.record.rule == .rebalance
+                    : !$0.record.isPeriodicVerification && makesProgress($0)
             }
             && !expectsRepair
     }
@@ -125,7 +127,7 @@ extension ClusterView {
             guard let to = nodes[placement.node], to.isFit(disk: placement.disk), !to.isHeld,
                 !to.isInMaintenance, !to.probation.isActive, !to.isClockAhead || from.isClockAhead,
                 let report, report.role == .follower, report.state == .active,
-                from.hears(placement.replica)
+                from.hears(placement.replica), !verdicts.isOutvoted(placement.replica)
             else { return nil }
             // Under writes, a follower's own report is behind whenever it is older than the leader's.
             let match = leading.members.first { $0.replica == placement.replica }?.match ?? .none

@@ -53,11 +53,13 @@ extension ClusterView {
         }
     }
 
-    /// Returns whether the group's replica at placement `index` is active and up to date, on a healthy node and disk.
+    /// Returns whether the group's replica at placement `index` is active, up to date and not outvoted, on a healthy
+    /// node and disk.
     func isGood(_ index: Int, in group: GroupStatus) -> Bool {
         let placement = group.record.placements[index]
         return nodes[placement.node]?.isFit(disk: placement.disk) == true
             && group.reports[index]?.state == .active && isUpToDate(placement.replica)
+            && !verdicts.isOutvoted(placement.replica)
     }
 
     /// Returns why a running repair is no longer needed, or nil if it still is.

@@ -46,6 +46,7 @@ protocol ClusterView {
     // MARK: Health and capacity
 
     var hasDataBackup: Bool { get }
+    var verdicts: ReplicaVerdicts { get }
     var lagging: [Lag] { get }
     var largeGroups: [GroupCapacity] { get }
     func serving(_ group: GroupID) -> NodeID?

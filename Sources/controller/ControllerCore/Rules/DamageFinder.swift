@@ -10,8 +10,8 @@ struct DamageFinder: Sendable {
     /// iteration order is never used.
     private var heardByLeaderAt: [ReplicaID: Instant] = [:]
 
-    /// Returns the lost, failed, degraded and lagging replicas that repair must replace. `heard` names the nodes that
-    /// the controller considers down, but whose replicas are kept because their leaders still reach them.
+    /// Returns the lost, failed, degraded, lagging and outvoted replicas that repair must replace. `heard` names the
+    /// nodes that the controller considers down, but whose replicas are kept because their leaders still reach them.
     mutating func lost(in cluster: any ClusterView) -> (damages: [Damage], heard: [String]) {
         let now = cluster.now
         recordLeaderContacts(in: cluster, now: now)
@@ -66,6 +66,15 @@ struct DamageFinder: Sendable {
                 continue
             }
             lose(lag.group, on: node, "its replica on \(node.record.name) is \(lag.reason)")
+        }
+        for mark in cluster.verdicts.outvoted.elements
+        where now - mark.since >= cluster.runtime.time(.repairAfter) {
+            guard let placement = cluster.groups[mark.group]?.placement(of: mark.replica),
+                let node = cluster.nodes[placement.node], node.isLive, !node.isInMaintenance
+            else { continue }
+            lose(
+                mark.group, on: node, "its replica on \(node.record.name) differs from the majority"
+            )
         }
         return (damages, heard)
     }

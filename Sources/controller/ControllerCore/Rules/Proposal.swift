@@ -21,6 +21,8 @@ struct Proposal: Sendable {
         case makeSpare(NodeID)
         /// Tests the data backup by restoring the next table in rotation.
         case drill
+        /// Verifies all tables.
+        case verify
         /// Writes the rule's own state to the metadata store, so that it survives a controller failover.
         case persist(MetadataTransaction)
         /// Transfers the group's leadership. The reason is logged once the leader has changed.

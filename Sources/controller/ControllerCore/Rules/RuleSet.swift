@@ -7,6 +7,7 @@ struct RuleSet: Sendable {
     // Availability.
     var evacuation = EvacuationRule()
     var lag = LagRule()
+    var verification = VerificationRule()
     var repair = RepairRule()
     var domainSpread = DomainSpreadRule()
     var hintReplicas = HintedHandoffRule()
@@ -28,6 +29,7 @@ struct RuleSet: Sendable {
         // Availability.
         RuleSlot(\.evacuation, onlyIf: { $0.pulses.elements.contains(where: \.isUnfitLeader) }),
         RuleSlot(\.lag),
+        RuleSlot(\.verification),
         RuleSlot(\.repair),
         RuleSlot(\.domainSpread),
         RuleSlot(\.hintReplicas),

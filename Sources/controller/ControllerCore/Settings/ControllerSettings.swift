@@ -72,6 +72,8 @@ public struct ControllerSettings: Hashable, Sendable {
     /// How long to wait for the digests of a small shard before requesting them again. Each further
     /// wait is twice as long.
     public var digestPatience: Nanoseconds = .seconds(3)
+    /// The time between the end of one verification of all tables and the start of the next. Zero starts none.
+    public var verifyPeriod: Nanoseconds = .seconds(7 * 86_400)
 
     /// How long after the first node registers the initial groups are formed, so that they can spread over later nodes.
     public var formationDelay: Nanoseconds = .seconds(2)

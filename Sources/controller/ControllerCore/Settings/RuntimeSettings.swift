@@ -76,7 +76,7 @@ public enum RuntimeSetting: Int, CaseIterable, Sendable {
         healthSustain, healthErrorsPercent, healthLatencyFactor, healthLatencyMin,
         healthClientPercent, healthClientRate, healthStuckAfter, healthCertificateBefore,
         healthLimitPercent
-    case clusterName, routersRemoveAfter, copyRate, programTime, programMemory
+    case clusterName, routersRemoveAfter, copyRate, programTime, programMemory, verifyPeriod
 
     enum Form: Sendable {
         case mode
@@ -138,6 +138,7 @@ public enum RuntimeSetting: Int, CaseIterable, Sendable {
         case .copyRate: "copy.rate"
         case .programTime: "program.time"
         case .programMemory: "program.memory"
+        case .verifyPeriod: "verify.period"
         case .upgradeAfter: "upgrade.after"
         case .upgradeHold: "upgrade.hold"
         case .dataBackupKeep: "data-backup.keep"
@@ -165,6 +166,7 @@ public enum RuntimeSetting: Int, CaseIterable, Sendable {
         case .copyRate: return .bytes((4 << 10)...(16 << 30))
         case .programTime: return .duration(.milliseconds(10)...Nanoseconds.seconds(600))
         case .programMemory: return .bytes((8 << 20)...(256 << 30))
+        case .verifyPeriod: return .duration(.zero...day * 365)
         case .repairLostMax: return .count(1...100)
         case .replacementsMax: return .count(1...64)
         case .replicasMin: return .count(1...5)
@@ -213,6 +215,7 @@ public enum RuntimeSetting: Int, CaseIterable, Sendable {
         case .copyRate: 16 << 30
         case .programTime: ProgramLimits.standard.cpuTime.count
         case .programMemory: UInt64(ProgramLimits.standard.memoryBytes)
+        case .verifyPeriod: settings.verifyPeriod.count
         case .repairGrace: settings.repairGrace.count
         case .repairLostMax: 35
         case .repairPauseMax: Nanoseconds.seconds(300).count
@@ -282,6 +285,9 @@ public enum RuntimeSetting: Int, CaseIterable, Sendable {
         case .programMemory:
             "memory above which a collection command, script or transaction is aborted, from "
                 + "format version 7; a node with little memory allows less"
+        case .verifyPeriod:
+            "time between comparisons of all replicas, from format version 8; 0s compares them "
+                + "only on request"
         case .repairAfter: "how long a node is down before repair begins"
         case .repairGrace:
             "how long repair waits for a node that was stopped cleanly, or whose replacement "

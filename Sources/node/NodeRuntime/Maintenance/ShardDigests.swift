@@ -138,10 +138,11 @@ final class ShardDigestScan: Sendable {
 /// keeps them for heartbeats to report.
 final class ShardDigests {
     /// The most digests at a time, since each holds a view of an engine.
-    private static let jobsMax = 16
-    /// How long a digest with collection checks is reported. Every shard gets one, so heartbeats must not keep them
-    /// all.
-    private static let inspectionLifetime = Nanoseconds.seconds(30)
+    private static let jobsMax = 32
+    /// How long, and how many, digests are reported other than those that a move waits for. Verifications and
+    /// replacements ask for one of every shard, so heartbeats must not keep them all.
+    private static let lifetime = Nanoseconds.seconds(30)
+    private static let expiringMax = 128
 
     private let context: NodeContext
     private let replicas: any ReplicaLookup
@@ -178,7 +179,11 @@ final class ShardDigests {
         let store = replica.store
         if replica.isLeader { store.sizes.track(store.state, in: store.id) }
         // Nothing waits for the inspection of a shard that is in service, unlike that of a restored one.
-        let ioClass: IOClass = checksCollections && !owned.isImporting ? .scrub : .verify
+        var ioClass: IOClass = checksCollections && !owned.isImporting ? .scrub : .verify
+        // A new replica gets its vote only after the comparison, which is therefore as urgent as its copy.
+        if !checksCollections, !owned.isImporting, !store.state.membership.learners.isEmpty {
+            ioClass = .repair
+        }
         let lane = ShardDigestScan.Lane(disk: replica.disk.index, ioClass: ioClass)
         let time = Timestamp(milliseconds: context.versionTime / 1_000_000)
         let collections =
@@ -242,8 +247,13 @@ final class ShardDigests {
             epoch: job.owned.shard.epoch, index: job.index,
             digest: progress.digest.value, records: progress.digest.records, floor: job.floor)
         digest.collections = progress.collections
-        let isInspection = digest.collections != nil
-        made.append((digest, isInspection ? context.now + Self.inspectionLifetime : .distantFuture))
+        let isOfMove = job.owned.isImporting && digest.collections == nil
+        made.append((digest, isOfMove ? .distantFuture : context.now + Self.lifetime))
+        if made.count(where: { $0.until != .distantFuture }) > Self.expiringMax,
+            let oldest = made.firstIndex(where: { $0.until != .distantFuture })
+        {
+            made.remove(at: oldest)
+        }
         context.reportSoon()
     }
 

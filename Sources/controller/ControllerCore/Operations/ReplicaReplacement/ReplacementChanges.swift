@@ -35,7 +35,20 @@ struct ReplacementChanges {
         if record.old != .nowhere, cluster.pendingDeletions.retired[record.old.replica] == nil {
             change.retired = [retire(record.old, "\(outcome) (\(record.reason))")]
         }
-        return [.finish(change, as: .done, outcome: outcome, event: event)]
+        var actions: [OperationAction] = []
+        // The majority may have been a replica and a copy of it that an earlier controller saw being made, so only an
+        // operator deletes an outvoted replica.
+        if record.isRepair, cluster.verdicts.isOutvoted(record.old.replica), !change.retired.isEmpty
+        {
+            change.retired[0].end = .empty
+            let report = group.placementIndex(replica: record.old.replica).flatMap {
+                group.reports[$0]
+            }
+            let last = LogEnd(
+                term: report?.lastTerm ?? .none, index: report?.lastIndex ?? LogIndex(1))
+            actions.append(.rememberLogEnd(last, of: record.old.replica))
+        }
+        return actions + [.finish(change, as: .done, outcome: outcome, event: event)]
     }
 
     // MARK: Stopping before the swap
@@ -178,4 +191,13 @@ struct ReplacementChanges {
         spare.isSpare = true
         return [spare]
     }
+}
+
+extension LogEnd {
+    fileprivate static var empty: LogEnd { LogEnd(term: .none, index: .none) }
+}
+
+extension RetiredReplica {
+    /// Whether the replica is kept wherever its log ends, as an outvoted one is.
+    public var isKeptWhole: Bool { end == .empty }
 }

@@ -16,7 +16,7 @@ struct ReplicaReplacement: OperationMachine {
         case createReplica
         /// The group accepts the new replica as a learner.
         case addLearner
-        /// The learner receives a snapshot, and then the log.
+        /// The learner receives a snapshot, and then the log, and is compared with the voters.
         case catchUp
         /// The group exchanges the two replicas by joint consensus.
         case swapVoters
@@ -36,6 +36,7 @@ struct ReplicaReplacement: OperationMachine {
     let step: Step
     private var watch = NewReplicaWatch()
     private(set) var backupWait = BackupWait()
+    private(set) var comparison = CopyComparison()
     /// When the new replica is next told which members to copy from.
     private var sendSourcesAt = Instant.origin
 
@@ -75,7 +76,11 @@ struct ReplicaReplacement: OperationMachine {
         if step.isInterruptible, operation.isPaused {
             return hold(operation, on: leader.map { [$0.node] } ?? [], cluster)
         }
-        if step.isInterruptible, leader != nil, record.isRepair,
+        // An old replica that returns during a dispute first breaks the tie.
+        let isDisputed =
+            comparison.isRunning
+            && cluster.verdicts.disputes.elements.contains { $0.group == record.group }
+        if step.isInterruptible, leader != nil, record.isRepair, !isDisputed,
             let reason = cluster.reasonToAbandon(of: record, in: group)
         {
             return changes.abandon(reason, in: cluster)
@@ -205,7 +210,7 @@ struct ReplicaReplacement: OperationMachine {
     }
 
     /// Tells the new replica which healthy members to copy from. The old replica is left out, because it may have wrong
-    /// records.
+    /// records, and so are replicas that were outvoted.
     private mutating func sendSources(
         _ record: OperationRecord, _ group: GroupStatus, _ cluster: some ReplacementCluster,
         _ now: Instant
@@ -217,6 +222,7 @@ struct ReplicaReplacement: OperationMachine {
             guard placement.replica != record.old.replica, let node = cluster.nodes[placement.node]
             else { return false }
             return node.isLive && !node.isDegraded && !cluster.isLagging(placement.replica)
+                && !cluster.verdicts.isOutvoted(placement.replica)
         }
         sendSourcesAt = now + cluster.settings.commandTimeout
         let command = NodeCommand.Action.snapshotSources(
@@ -224,17 +230,18 @@ struct ReplicaReplacement: OperationMachine {
         return [.command(command, to: record.new.node, .hold)]
     }
 
-    /// Waits until the learner has nearly caught up with the leader, and then proceeds to the swap of voters. Tries
-    /// another node if the copy stalls.
+    /// Waits until the learner has nearly caught up with the leader and agrees with the voters, and then proceeds to
+    /// the swap of voters. Tries another node if the copy stalls or differs.
     private mutating func catchUp(
         _ operation: OperationSnapshot, _ group: GroupStatus, _ leader: LeaderView?,
         _ cluster: some ReplacementCluster, _ now: Instant
     ) -> [OperationAction] {
         let record = operation.record
         // Time without a leader does not count against the new replica.
-        guard let report = leader?.report,
-            let learner = report.members.first(where: { $0.replica == record.new.replica })
+        guard let leader,
+            let learner = leader.report.members.first(where: { $0.replica == record.new.replica })
         else { return [.measure(.idle)] }
+        let report = leader.report
         backupWait.observe(learner)
         let isLive = cluster.isLive(node: record.new.node)
         let ownReport = cluster.groups.joiningReplicas[record.new.replica]
@@ -259,9 +266,20 @@ struct ReplicaReplacement: OperationMachine {
         let last = report.lastIndex.rawValue
         let lag = last - min(last, learner.match.rawValue)
         let keepsUp = watch.keepsUp(match: learner.match, leaderLast: report.lastIndex, now: now)
-        guard learner.match != .none, lag <= Self.caughtUpEntries,
-            keepsUp || cluster.formatVersion < .bulkTransfers, ownReport?.state == .active, isLive
-        else { return actions }
+        guard learner.match != .none, ownReport?.state == .active, isLive else { return actions }
+        let isCaughtUp =
+            lag <= Self.caughtUpEntries && (keepsUp || cluster.formatVersion < .bulkTransfers)
+        if cluster.formatVersion >= .replicaComparisons, isCaughtUp || comparison.isRunning {
+            actions += comparison.advance(record, group, leader: leader, in: cluster, now: now)
+            switch comparison.outcome {
+            // A learner that has every entry is not stalled, however long the digests take.
+            case .running: return actions + (lag == 0 ? [.measure(.idle)] : [])
+            case .differs(let reason):
+                return actions + ReplacementChanges(record).retarget(reason, in: cluster, now: now)
+            case .agrees: break
+            }
+        }
+        guard isCaughtUp else { return actions }
         // The swap must not leave the group without a live majority.
         let voters = record.voters(afterChanging: group)
         let live = voters.count { cluster.isLive(node: $0.node) }
@@ -310,12 +328,17 @@ struct ReplicaReplacement: OperationMachine {
     private mutating func hold(
         _ operation: OperationSnapshot, on drivers: [NodeID], _ cluster: some ClusterState
     ) -> [OperationAction] {
-        (watch, backupWait) = (NewReplicaWatch(), BackupWait())
+        let record = operation.record
+        // The digests in progress are cancelled, but not the copy of a move that has begun meanwhile.
+        let stops = comparison.shardsInFlight.filter { cluster.operations.working(on: $0) == nil }
+        let actions = stops.map { OperationAction.holdAllReplicas($0, in: record.group) }
+        (watch, backupWait, comparison) = (NewReplicaWatch(), BackupWait(), CopyComparison())
         guard cluster.formatVersion >= .bulkTransfers, step != .createReplica, !drivers.isEmpty,
             operation.isHoldDue
-        else { return [.measure(.idle)] }
-        let record = operation.record
-        return [.measure(.idle), .holdSnapshot(record.new.replica, in: record.group, on: drivers)]
+        else { return actions + [.measure(.idle)] }
+        return actions + [
+            .measure(.idle), .holdSnapshot(record.new.replica, in: record.group, on: drivers),
+        ]
     }
 
     /// Handles a failure of the new replica. If its node is only down, this waits for a while, because the copy can
@@ -368,6 +391,16 @@ struct ReplicaReplacement: OperationMachine {
         guard step == .createReplica, error.code != .unavailable else { return [] }
         let reason = "\(cluster.name(record.new.node)) refused: \(error.message)"
         return ReplacementChanges(record).retarget(reason, in: cluster, now: now)
+    }
+
+    mutating func commandEnded(
+        _ outcome: CommandOutcome, about subject: PendingCommands.Subject,
+        _ operation: OperationSnapshot, in cluster: some ReplacementCluster, now: Instant
+    ) -> [OperationAction] {
+        if case .shard(let shard) = subject {
+            comparison.requestEnded(outcome.error, about: shard, in: cluster, now: now)
+        }
+        return []
     }
 
     // MARK: Cancellation

@@ -58,6 +58,7 @@ enum ActionExecutor {
             case .forgetReport(let replica): cluster.groups.forget(newcomer: replica)
             case .rememberLogEnd(let end, let replica):
                 cluster.pendingDeletions.recordLogEnd(end, of: replica)
+            case .verdict(let verdict, let group): cluster.record(verdict, in: group)
             case .log(let text, let event, let nodes, let group, let shard):
                 outbox.decide(
                     text, event: event, nodes: nodes, group: group, operation: id, shard: shard,

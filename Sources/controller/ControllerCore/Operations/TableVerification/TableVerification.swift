@@ -38,6 +38,9 @@ protocol VerifiedCluster {
     /// The shards of all active tables except quorum tables, in any order.
     var verifiableShards: [Shard] { get }
     var quorumTableCount: Int { get }
+    var verdicts: ReplicaVerdicts { get }
+    /// Whether a verification that an operator asked for is running.
+    var hasRequestedVerification: Bool { get }
 
     /// Returns the shard's current state, or nil unless it is one of `verifiableShards`.
     func verifiedShard(_ id: ShardID) -> VerifiedShard?
@@ -69,7 +72,7 @@ struct TableVerification: OperationMachine {
         case waiting(String)
         case disturbed
         case timedOut
-        case finished(VerificationRecord.ShardResult)
+        case finished(VerificationRecord.ShardResult, ReplicaVerdicts.Verdict?)
     }
 
     /// The number of shards at the front of the queue that may be verified out of order. Their results wait in memory.
@@ -110,6 +113,11 @@ struct TableVerification: OperationMachine {
     ) -> [OperationAction] {
         let storedAt = self.storedAt ?? now
         self.storedAt = storedAt
+        if operation.record.isPeriodicVerification, cluster.hasRequestedVerification {
+            // The digests in progress are not cancelled, because they may be those of the other verification by now.
+            attempts = SortedRecords()
+            return []
+        }
         var actions =
             operation.record.isPaused ? suspend(in: cluster) : inspectShards(in: cluster, now: now)
         var next = operation.record
@@ -167,13 +175,15 @@ struct TableVerification: OperationMachine {
         var notes: [ShardID: String] = [:]
         for attempt in Array(attempts.elements) {
             let id = attempt.shard.id
-            switch status(of: attempt, cluster.verifiedShard(id), now: now) {
+            switch status(of: attempt, cluster.verifiedShard(id), cluster.verdicts, now: now) {
             case .waiting(let text):
                 notes[id] = text
                 continue
             case .disturbed: break
             case .timedOut: timeouts[id, default: 0] += 1
-            case .finished(let result): (results[id], timeouts[id]) = (result, nil)
+            case .finished(let result, let verdict):
+                (results[id], timeouts[id]) = (result, nil)
+                if let verdict { actions.append(.verdict(verdict, attempt.shard.group)) }
             }
             attempts.remove(id)
             actions.append(.forgetCommands(about: .shard(id)))
@@ -263,7 +273,9 @@ struct TableVerification: OperationMachine {
 
     // MARK: One shard
 
-    private func status(of attempt: Attempt, _ current: VerifiedShard?, now: Instant) -> Status {
+    private func status(
+        of attempt: Attempt, _ current: VerifiedShard?, _ verdicts: ReplicaVerdicts, now: Instant
+    ) -> Status {
         guard let current, current.shard == attempt.shard, current.competitor == nil else {
             return .disturbed
         }
@@ -277,8 +289,8 @@ struct TableVerification: OperationMachine {
         guard digests.allSatisfy({ $0.collections != nil }),
             missing.allSatisfy(attempt.replicas.contains)
         else { return .disturbed }
-        if missing.isEmpty, let result = Self.compare(digests, of: current) {
-            return .finished(result)
+        if missing.isEmpty, let finished = Self.compare(digests, of: current, verdicts) {
+            return finished
         }
         let wait = attempt.step == .requested ? Self.confirmationTimeout : current.patience
         guard now - attempt.startedAt < wait * (1 << min(timeouts[attempt.shard.id] ?? 0, 8)) else {
@@ -291,29 +303,32 @@ struct TableVerification: OperationMachine {
     }
 
     /// Compares digests of one log position. Returns nil unless a majority of the group's replicas has reported one.
-    private static func compare(_ digests: [ShardDigest], of current: VerifiedShard)
-        -> VerificationRecord.ShardResult?
-    {
+    private static func compare(
+        _ digests: [ShardDigest], of current: VerifiedShard, _ verdicts: ReplicaVerdicts
+    ) -> Status? {
         let compared = current.liveReplicas.compactMap { replica in
             digests.first { $0.replica == replica.id }.map { (node: replica.nodeName, digest: $0) }
         }
-        func votes(for digest: ShardDigest) -> Int {
-            compared.count { $0.digest.hasSameRecords(as: digest) }
-        }
+        let majority = DigestTally(compared.map(\.digest), of: current.replicaCount, verdicts)
+            .majority
         guard compared.count > current.replicaCount / 2,
-            let common = compared.map(\.digest).max(by: { votes(for: $0) < votes(for: $1) }),
-            let collections = common.collections
+            let common = majority ?? compared.first?.digest, let collections = common.collections
         else { return nil }
-        let hasMajority = votes(for: common) > current.replicaCount / 2
-        let differing = compared.filter { !hasMajority || !$0.digest.hasSameRecords(as: common) }
+        let others = compared.filter { !$0.digest.hasSameRecords(as: common) }
+        let differing = majority == nil && !others.isEmpty ? compared : others
+        let (id, replicas) = (current.shard.id, differing.map(\.digest.replica))
         let divergence = DataFindings.Divergence(
-            table: current.tableName, shard: current.shard.id, group: current.shard.group,
-            nodes: differing.map(\.node).sorted(), hasMajority: hasMajority)
-        return VerificationRecord.ShardResult(
+            table: current.tableName, shard: id, group: current.shard.group,
+            nodes: differing.map(\.node).sorted(), hasMajority: majority != nil)
+        let result = VerificationRecord.ShardResult(
             shard: current.shard, tableName: current.tableName, records: common.records,
             collections: current.isOfDatabase ? collections : CollectionReport(),
             divergence: differing.isEmpty ? nil : divergence,
             lacksReplicas: compared.count < current.replicaCount)
+        if majority != nil || differing.isEmpty && !result.lacksReplicas {
+            return .finished(result, .decided(id, outvoted: replicas))
+        }
+        return .finished(result, differing.isEmpty ? nil : .disputed(id, among: replicas))
     }
 }
 

@@ -3,13 +3,17 @@ import ShardCore
 
 /// Checks a request to verify tables, and starts a `TableVerification`.
 enum VerificationAdmission {
-    /// Starts verifying the named table, or all tables if `name` is nil.
+    /// Starts verifying the named table, or all tables if `name` is nil. A periodic verification waits meanwhile.
     static func start(
-        of name: String?, _ request: RequestID, _ cluster: inout ClusterRecords,
+        of name: String?, origin: String = OperationRecord.operatorOrigin,
+        reason: String = OperationRecord.operatorReason, _ request: RequestID?,
+        _ cluster: inout ClusterRecords,
         _ outbox: inout Outbox
     ) throws(DatabaseError) {
         try cluster.requireFormatVersion(.shardInspection, for: "table verifications")
-        if let running = cluster.operations.open.first(where: { $0.record.kind == .verifyTables }) {
+        if let running = cluster.operations.open.first(where: {
+            $0.record.kind == .verifyTables && !$0.record.isPeriodicVerification
+        }) {
             throw cluster.isWorkedOn("the tables", running)
         }
         var scope = TableID.none...(cluster.tables.elements.map(\.id).max() ?? .none)
@@ -25,7 +29,8 @@ enum VerificationAdmission {
             }
             scope = id...id
         }
-        var record = OperationRecord(kind: .verifyTables, step: .verifying)
+        var record = OperationRecord(
+            kind: .verifyTables, step: .verifying, origin: origin, reason: reason)
         record.verification = VerificationRecord(tables: scope, named: name)
         OperationStore.begin(
             OperationChange(record: record), request: request,

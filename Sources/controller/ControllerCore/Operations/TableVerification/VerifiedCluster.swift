@@ -6,6 +6,12 @@ extension ClusterRecords: VerifiedCluster {
 
     var quorumTableCount: Int { tables.elements.count { $0.quorum != nil } }
 
+    var hasRequestedVerification: Bool {
+        operations.open.map(\.record).contains {
+            $0.kind == .verifyTables && !$0.isPeriodicVerification && !$0.isPaused
+        }
+    }
+
     func verifiedShard(_ id: ShardID) -> VerifiedShard? {
         guard let shard = shards[id], isVerifiable(shard.table), let table = tables[shard.table],
             let group = groups[shard.group]
@@ -38,6 +44,11 @@ extension ClusterRecords: VerifiedCluster {
     private func competitor(for shard: Shard) -> OperationID? {
         if let running = operations.working(on: shard.id), running.hasBegun {
             return running.record.id
+        }
+        if let replacement = operations.working(on: shard.group), replacement.isComparing,
+            !replacement.isDisputed
+        {
+            return replacement.record.id
         }
         let drill = operations.open.first {
             $0.restoreProgress?.running[shard.id] != nil && !$0.record.isPaused

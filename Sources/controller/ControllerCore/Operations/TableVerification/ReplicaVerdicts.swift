@@ -1,0 +1,124 @@
+import KVBase
+import ShardCore
+
+/// What comparisons of digests have shown about replicas (docs/internals/repair.md). It is kept in memory, and
+/// `VerificationRule` restores it from the stored verifications after a failover.
+struct ReplicaVerdicts: Sendable {
+    enum Verdict: Hashable, Sendable {
+        /// A majority has the same records of the shard, and these replicas have others. The list may be empty.
+        case decided(ShardID, outvoted: [ReplicaID])
+        /// These replicas have different records of the shard, and form no majority.
+        case disputed(ShardID, among: [ReplicaID])
+        /// The replica is a copy that was not compared with a replica other than its source.
+        case unconfirmed(ReplicaID)
+    }
+
+    struct Dispute: Sendable {
+        let group: GroupID
+        let shard: ShardID
+        let replicas: [ReplicaID]
+        /// The first operation that began after the dispute was reported.
+        let knownFrom: OperationID
+    }
+
+    struct Mark: Sendable {
+        let group: GroupID
+        let replica: ReplicaID
+        let since: Instant
+        /// The first operation that began after the replica was marked.
+        let knownFrom: OperationID
+    }
+
+    private(set) var outvoted = SortedRecords<ReplicaID, Mark>()
+    private(set) var disputes = SortedRecords<ShardID, Dispute>()
+    /// The copies whose agreement with another replica proves nothing, because that one may be their source.
+    private var unconfirmed = SortedRecords<ReplicaID, Mark>()
+
+    func isOutvoted(_ replica: ReplicaID) -> Bool { outvoted[replica] != nil }
+
+    func isUnconfirmed(_ replica: ReplicaID) -> Bool { unconfirmed[replica] != nil }
+
+    /// Whether an operator asked to replace exactly this replica after it was reported as disputed, which decides the
+    /// dispute against it.
+    func isDistrusted(by record: OperationRecord) -> Bool {
+        record.origin == OperationRecord.operatorOrigin && record.parent == .none
+            && disputes.elements.contains {
+                $0.replicas.contains(record.old.replica) && $0.knownFrom <= record.id
+            }
+    }
+
+    /// Records a verdict. `next` is the ID that the next operation will get.
+    mutating func add(_ verdict: Verdict, in group: GroupID, next: OperationID, now: Instant) {
+        func mark(_ replica: ReplicaID) -> Mark {
+            Mark(group: group, replica: replica, since: now, knownFrom: next)
+        }
+        switch verdict {
+        case .decided(let shard, let replicas):
+            disputes.remove(shard)
+            for replica in replicas where !isOutvoted(replica) {
+                outvoted.set(mark(replica), for: replica)
+            }
+        case .disputed(let shard, let replicas):
+            let first = disputes[shard]?.knownFrom ?? next
+            disputes.set(
+                Dispute(group: group, shard: shard, replicas: replicas, knownFrom: first),
+                for: shard)
+        case .unconfirmed(let replica): unconfirmed.set(mark(replica), for: replica)
+        }
+    }
+
+    /// Confirms the copies that existed when `verification` began, which found all replicas of all tables equal.
+    mutating func confirmCopies(before verification: OperationID) {
+        for mark in Array(unconfirmed.elements) where mark.knownFrom <= verification {
+            unconfirmed.remove(mark.replica)
+        }
+    }
+
+    /// Forgets the replicas that have left their groups, and the disputes that involved them.
+    mutating func prune(_ groups: Groups, _ shards: Shards, _ operations: Operations) {
+        func isMember(_ replica: ReplicaID, of group: GroupID) -> Bool {
+            groups[group]?.placement(of: replica) != nil
+                || operations.working(on: group)?.record.new.replica == replica
+        }
+        for mark in Array(outvoted.elements) + Array(unconfirmed.elements)
+        where !isMember(mark.replica, of: mark.group) {
+            outvoted.remove(mark.replica)
+            unconfirmed.remove(mark.replica)
+        }
+        for dispute in Array(disputes.elements)
+        where shards[dispute.shard]?.group != dispute.group
+            || !dispute.replicas.allSatisfy({ isMember($0, of: dispute.group) })
+        {
+            disputes.remove(dispute.shard)
+        }
+    }
+}
+
+/// Replicas of a group whose records differ, for the health report.
+public struct DivergedReplicas: Sendable {
+    public let group: GroupID
+    public let nodes: [NodeID]
+    /// The first shard on which the replicas form no majority, or nil if a majority has outvoted them.
+    public let disputedShard: ShardID?
+}
+
+extension ClusterRecords {
+    var verdicts: ReplicaVerdicts { rules.verification.verdicts }
+
+    mutating func record(_ verdict: ReplicaVerdicts.Verdict, in group: GroupID) {
+        let (next, time) = (OperationID(operations.next), now)
+        rules.verification.verdicts.add(verdict, in: group, next: next, now: time)
+    }
+
+    /// One entry for each group with a dispute or an outvoted replica.
+    public var divergedReplicas: [DivergedReplicas] {
+        let (disputes, outvoted) = (verdicts.disputes.elements, verdicts.outvoted.elements)
+        return Set(disputes.map(\.group) + outvoted.map(\.group)).sorted().compactMap { id in
+            let dispute = disputes.first { $0.group == id }
+            let replicas = dispute?.replicas ?? outvoted.map(\.replica)
+            let nodes = replicas.compactMap { groups[id]?.placement(of: $0)?.node }
+            return nodes.isEmpty
+                ? nil : DivergedReplicas(group: id, nodes: nodes, disputedShard: dispute?.shard)
+        }
+    }
+}

@@ -1,0 +1,147 @@
+// How a new replica is compared with its group, and what happens to replicas that differ.
+
+import FleetCore
+import KVBase
+import ShardCore
+import TestKit
+import Testing
+
+@testable import ControllerCore
+@testable import ControllerKit
+
+/// Replica 13 on n3 is replaced by replica 14 on n4, which has caught up. Their group has only shard 1.
+private struct Comparison {
+    var cluster = FakeClusterState()
+    var record = OperationRecord(
+        id: OperationID(7), kind: .replaceReplica, step: .catchingUp, group: GroupID(1),
+        old: FakeClusterState.placement(on: 3), new: FakeClusterState.placement(on: 4))
+    var machine: ReplicaReplacement
+    private var index: UInt64 = 1_000
+
+    init() throws {
+        machine = try #require(ReplicaReplacement(at: .catchingUp))
+        cluster.shards.remove(ShardID(2))
+        cluster.groups.observe(newcomer: FakeClusterState.report(of: record.new.replica))
+        cluster.report(members: [(14, .learner, match: 1_000)])
+    }
+
+    /// Returns the next stored step, if any.
+    mutating func advance() -> OperationRecord.Step? {
+        let actions = machine.advance(
+            OperationSnapshot(starting: record), in: cluster, now: FakeClusterState.start)
+        for case .verdict(let verdict, _) in actions { add(verdict, next: 8) }
+        return actions.storedChange?.record.step
+    }
+
+    mutating func add(_ verdict: ReplicaVerdicts.Verdict, next: UInt32) {
+        cluster.verdicts.add(verdict, in: GroupID(1), next: OperationID(next), now: .origin)
+    }
+
+    /// Replicas 11 to 14 report these digests, or none for 0, once they have been asked.
+    mutating func report(_ digests: [UInt64]) -> OperationRecord.Step? {
+        #expect(advance() == nil)
+        index += 1
+        for (replica, value) in zip(UInt32(11)..., digests) where value != 0 {
+            _ = cluster.shards.observe(
+                ShardDigest(
+                    group: GroupID(1), replica: ReplicaID(replica), shard: ShardID(1),
+                    epoch: Epoch(3), index: LogIndex(index), digest: value, records: 5))
+        }
+        return advance()
+    }
+
+    var outvoted: [UInt32] { cluster.verdicts.outvoted.elements.map(\.replica.rawValue) }
+}
+
+@Suite struct CopyComparisonTests {
+    @Test(
+        arguments: [
+            ([7, 7, 7, 7], .swapping, []), ([7, 7, 0, 7], .swapping, []), ([7, 0, 0, 7], nil, []),
+            ([7, 7, 7, 0], nil, []), ([7, 7, 7, 8], .retracting, []),
+            ([7, 8, 7, 8], .retracting, [12]), ([7, 8, 7, 7], .swapping, [12]),
+            ([7, 8, 9, 8], nil, []),
+        ] as [([UInt64], OperationRecord.Step?, [UInt32])])
+    func theVotersDecide(digests: [UInt64], step: OperationRecord.Step?, outvoted: [UInt32]) throws
+    {
+        var run = try Comparison()
+        let next = run.report(digests)
+        #expect(next == step && run.outvoted == outvoted)
+    }
+
+    @Test func anUnconfirmedCopyDoesNotVoteBesideItsSource() throws {
+        var run = try Comparison()
+        run.add(.unconfirmed(ReplicaID(12)), next: 1)
+        let next = run.report([8, 8, 7, 8])
+        #expect(next == nil && run.outvoted == [] && run.machine.comparison.isDisputed)
+    }
+
+    @Test func aDisputeEndsOnlyWithTheDigestOfItsLoser() throws {
+        var run = try Comparison()
+        run.add(.disputed(ShardID(1), among: [ReplicaID(11), ReplicaID(12)]), next: 8)
+        let (early, late) = (run.report([7, 0, 7, 7]), run.report([7, 8, 7, 7]))
+        #expect(early == nil && late == .swapping && run.outvoted == [12])
+    }
+
+    @Test func aSingleVoterSufficesButConfirmsNothing() throws {
+        var run = try Comparison()
+        run.cluster.stop(2, 3)
+        let next = run.report([7, 0, 0, 7])
+        #expect(next == .swapping && run.cluster.verdicts.isUnconfirmed(ReplicaID(14)))
+    }
+
+    @Test(arguments: [(7, true), (8, false)] as [(UInt32, Bool)])
+    func onlyAnOperatorWhoKnewOfTheDisputeDecidesIt(knownFrom: UInt32, decides: Bool) throws {
+        var run = try Comparison()
+        run.cluster.stop(2)
+        run.add(.disputed(ShardID(1), among: [ReplicaID(11), ReplicaID(13)]), next: knownFrom)
+        let next = run.report([7, 0, 8, 7])
+        #expect(next == (decides ? .swapping : nil) && run.outvoted == (decides ? [13] : []))
+    }
+}
+
+@Suite(.simulation) struct ReplicaComparisonTests {
+    /// A cluster with two spares, in which the replica of group 1 at this placement index differs.
+    private func cluster(damaging index: Int) throws -> (ClusterSimulation, [Placement]) {
+        let options = ShardOperationTests.options(spares: 2)
+        let simulation = ShardOperationTests.cluster(seed: 3, options)
+        let placements = Self.placements(simulation)
+        try #require(placements.count == 3)
+        simulation.corruptReplica = placements[index].replica
+        return (simulation, placements)
+    }
+
+    private static func placements(_ simulation: ClusterSimulation) -> [Placement] {
+        simulation.store.durable.groups.first { $0.group.id == GroupID(1) }?.group.placements ?? []
+    }
+
+    @Test func aRepairWaitsUntilTheDeadReplicaBreaksTheTie() throws {
+        let (simulation, before) = try cluster(damaging: 1)
+        let dead = try #require(simulation.nodes.firstIndex { $0.id == before[2].node })
+        simulation.crash(node: dead)
+        simulation.run(for: .seconds(60))
+        #expect(Self.placements(simulation) == before)
+        let diverged = try #require(simulation.controller?.records.divergedReplicas.first)
+        #expect(diverged.disputedShard != nil && diverged.nodes.count == 2)
+
+        simulation.start(node: dead)
+        simulation.run(for: .seconds(30))
+        let after = Self.placements(simulation)
+        #expect(after.contains(before[0]) && !after.contains(before[1]))
+        #expect(simulation.controller?.records.divergedReplicas.isEmpty == true)
+        #expect(simulation.violations == [])
+    }
+
+    @Test(arguments: [false, true])
+    func aPeriodicVerificationHasAnOutvotedReplicaReplacedAndKept(failsOver: Bool) throws {
+        let (simulation, before) = try cluster(damaging: 0)
+        simulation.operate(1, .configure(name: "verify.period", value: "20s"))
+        simulation.run(for: .seconds(30)) { ShardOperationTests.steps(simulation) == [.failed] }
+        try #require(simulation.store.durable.operations.first?.isPeriodicVerification == true)
+        if failsOver { simulation.crashController() }
+        simulation.run(for: .seconds(4))
+        #expect(simulation.leader(of: GroupID(1)) != before[0].node)
+        simulation.run(for: .seconds(10))
+        #expect(!Self.placements(simulation).contains(before[0]))
+        #expect(simulation.nodes.contains { $0.holds(before[0].replica) })
+    }
+}
