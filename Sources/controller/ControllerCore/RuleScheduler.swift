@@ -98,6 +98,9 @@ enum RuleScheduler {
             // Refused while another drill runs, or without a table. The rule proposes it again.
             try? RestoreAdmission.drill(
                 nil, origin: NightlyDrillRule.origin, reason: reason, nil, &cluster, &outbox)
+        case .verify:
+            try? VerificationAdmission.start(
+                of: nil, origin: VerificationRule.origin, reason: reason, nil, &cluster, &outbox)
         case .persist(let transaction): outbox.store(transaction, then: .nothing)
         case .transferLeader(let group, let node) where mode == .propose:
             ProposalReview.proposeTransfer(

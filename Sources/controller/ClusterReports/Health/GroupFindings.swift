@@ -111,14 +111,16 @@ extension ClusterViews {
             )
         }
         for (replica, entries) in controller.stranded {
+            let cause =
+                controller.groups[replica.group]?.record.isRaftGroup == false
+                ? ", excluded by quorum recovery, may have writes that the group lacks"
+                : replica.isKeptWhole
+                    ? " was replaced, and is kept because its records may differ from the group's"
+                    : ", excluded by quorum recovery, has \(entries) or more log entries that the group lacks"
             findings.add(
                 .strandedWrites, .warning,
                 about: [.group(replica.group), subject(replica.node)],
-                text:
-                    "the replica of group \(replica.group) on \(nodeName(replica.node)), excluded by quorum recovery, "
-                    + (controller.groups[replica.group]?.record.isRaftGroup == false
-                        ? "may have writes that the group lacks"
-                        : "has \(entries) or more log entries that the group lacks"),
+                text: "the replica of group \(replica.group) on \(nodeName(replica.node))" + cause,
                 advice:
                     "recover the data that you need, then delete the replica: kvctl group release \(replica.group)"
             )

@@ -56,8 +56,10 @@ extension ClusterViews {
                 [work.source, work.target]
             )
         case .replaceReplica, .addReplica:
+            let isComparing = controller.records.storedOperation(record.id)?.isComparing == true
             return record.step == .creating
-                ? (.waiting, []) : (.working(unreportedBytes: 0), [record.group])
+                ? (.waiting, [])
+                : (.working(unreportedBytes: isComparing ? fullestDiskBytes : 0), [record.group])
         case .backupData, .verifyData, .restoreTable, .drill:
             // Disks digest and upload in parallel, so the fullest one bounds the time.
             return (.working(unreportedBytes: fullestDiskBytes), [])

@@ -122,7 +122,7 @@ extension ClusterRecords {
         if record.kind.bringsReplica {
             guard let group = groups[record.group], !group.record.isRaftGroup else {
                 return leaderView(of: record) == nil || nodes[record.new.node]?.health == .down
-                    || BackupWait.delays(status, in: self)
+                    || BackupWait.delays(status, in: self) || status.isDisputed
             }
             return !serves(group)
         }

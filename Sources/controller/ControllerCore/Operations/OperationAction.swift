@@ -109,6 +109,8 @@ enum OperationAction {
     case forgetReport(of: ReplicaID)
     /// Remembers where the log of a retired replica ends, which decides whether it may be deleted.
     case rememberLogEnd(LogEnd, of: ReplicaID)
+    /// Records what a comparison of digests has shown about the replicas of a group.
+    case verdict(ReplicaVerdicts.Verdict, GroupID)
 
     // MARK: Reports
 

@@ -59,7 +59,7 @@ enum WaitCommand {
                     ? nil : status.notices.joined(separator: "; ")
             case .idle:
                 let open = try cluster.call(API.ListOperations()).operations.filter {
-                    !$0.finished && $0.knownStep != .proposed
+                    !$0.finished && $0.knownStep != .proposed && $0.origin != "verify.period"
                 }
                 return open.isEmpty
                     ? nil : Quantity.of(open.count, "operation") + " under way"
