@@ -11,7 +11,8 @@ route:
     - matchers:
         - "alertname =~ \"KV(\
           AccessRefused|BackupBehind|BackupDamaged|CertificateExpiring|CertificateNotRenewed|\
-          ChecksumFailure|ClientsAffected|ClockOffset|ClusterOutage|CompactionDebt|ConfigReloadFailed|\
+          ChecksumFailure|ClientsAffected|ClockOffset|ClocksJumped|\
+          ClusterOutage|CompactionDebt|ConfigReloadFailed|\
           ControllerDown|ControllerNoQuorum|ControllerNotServing|ControllerQuorumAtRisk|\
           ControllerTwoLeaders|DataBackupBehind|DataBackupDamaged|DataBackupGap|DeletesKept|DiskFailed|\
           DiskFilling|DiskLow|DomainMajority|ErrorBudgetFast|ErrorBudgetSlow|FileDescriptors|Finding|\

@@ -30,11 +30,13 @@ public final class RPCConnection {
     public var localAddress: SocketAddress? { tcp.localAddress }
     /// The kernel's counters for the connection, at the cost of a system call.
     public var statistics: TCPStatistics? { tcp.statistics }
-    /// How far the peer's clock is ahead of the active controller's, in nanoseconds, as reported in the peer's last
+    /// How far the peer's clock is ahead of the cluster time, in nanoseconds, as reported in the peer's last
     /// ping. Nil if it reported no offset.
     public private(set) var peerClockOffset: Int64?
     /// Called for each of this side's pings that gets a response.
     public var didMeasure: (RoundTrip) -> Void = { _ in }
+    /// The number of pings sent, and of their responses, which arrive in the same order.
+    public private(set) var pingCount: (sent: UInt64, answered: UInt64) = (0, 0)
 
     /// Frames of at least this size are sent without another copy.
     private static let sharedBytesMin = 256 << 10
@@ -181,10 +183,10 @@ public final class RPCConnection {
         markDirty()
     }
 
-    /// Sends a ping, whose round trip is later passed to `didMeasure`. `clockOffset` is how far this side's clock is
-    /// ahead of the active controller's, in nanoseconds, if known.
-    public func ping(clockOffset: Int64? = nil) {
-        let ping = Ping(sentAt: transport.loop.now, clockOffset: clockOffset)
+    /// Sends a ping, whose round trip is later passed to `didMeasure`.
+    public func ping() {
+        pingCount.sent += 1
+        let ping = Ping(sentAt: transport.loop.now, clockOffset: transport.clock?.offset)
         send(.ping) { ping.encode(into: &$0) }
     }
 
@@ -538,6 +540,8 @@ extension RPCConnection: TCPConnectionDelegate {
                 transport.didAuthenticate(self)
             }
             transport.register(self)
+            // A daemon that has just started must know the time before it serves.
+            if greeting.role == .node, transport.clock != nil { ping() }
             delegate?.connectionDidOpen(self)
             // The connection may have been dialled just before TLS became required.
             if isDialled, !tcp.isSecure { review() }
@@ -550,7 +554,9 @@ extension RPCConnection: TCPConnectionDelegate {
             var reader = ByteReader(body)
             let ping = try Ping(from: &reader)
             peerClockOffset = ping.clockOffset
-            let pong = Pong(sentAt: ping.sentAt, wallClock: EventLoop.wallClockNanoseconds())
+            let pong = Pong(
+                sentAt: ping.sentAt, wallClock: EventLoop.wallClockNanoseconds(),
+                clusterTime: transport.clock?.establishedTime)
             send(.pong) { pong.encode(into: &$0) }
         case .pong where isGreeted:
             var reader = ByteReader(body)
@@ -560,7 +566,14 @@ extension RPCConnection: TCPConnectionDelegate {
                 throw DatabaseError(
                     .malformed, "protocol error: received a response to a ping that was never sent")
             }
-            didMeasure(RoundTrip(duration: now - pong.sentAt, peerWallClock: pong.wallClock))
+            pingCount.answered += 1
+            let trip = RoundTrip(
+                duration: now - pong.sentAt, peerWallClock: pong.wallClock,
+                peerTime: pong.clusterTime)
+            if let peer, peer.role == .node {
+                transport.clock?.record(trip, from: peer.name, now: now)
+            }
+            didMeasure(trip)
         case .secure where isGreeted:
             var reader = ByteReader(body)
             try receive(wishForTLS: try reader.readBool())

@@ -18,6 +18,8 @@ public final class RPCTransport {
     public internal(set) var checksumFailures: UInt64 = 0
     /// The security policy, which is not retained. If it is nil, all connections are plaintext.
     public weak var security: (any ConnectionSecurity)?
+    /// The daemon's clock, which gets every node's responses to pings. Tools have none.
+    public var clock: ClusterClock?
     /// Called for each accepted connection that this side closed as unauthorized or malformed.
     public var didRefuse: (SocketAddress, DatabaseError) -> Void = { _, _ in }
     /// Called for each outgoing connection that failed because one side could not authenticate.

@@ -115,18 +115,10 @@ final class ControllerLink {
     /// Sends telemetry to all controllers, including standbys, so that the history survives a failover.
     func sendTelemetry() { for end in ends { end.sendTelemetry() } }
 
-    /// Compares clocks with the active controller.
-    func ping() {
-        activeConnection?.ping(clockOffset: host.status.clockOffset.value(at: router.now))
-    }
+    /// Reports this router's clock offset to the active controller.
+    func ping() { activeConnection?.ping() }
 
-    fileprivate func didMeasure(_ trip: RoundTrip, from index: Int, _ name: String) {
-        guard index == active else { return }
-        host.status.clockOffset.record(
-            trip, from: name, now: host.loop.now, wallClock: EventLoop.wallClockNanoseconds())
-    }
-
-    /// Records that a controller is active. If it was not before, the clocks are compared at once.
+    /// Records that a controller is active. If it was not before, it gets the clock offset at once.
     private func didClaimActive(_ index: Int, in term: Term?) {
         if choice.didClaimActive(index, term: term) { ping() }
     }
@@ -340,8 +332,6 @@ private final class ControllerEnd: RPCConnectionDelegate {
     }
 
     func connectionDidOpen(_ connection: RPCConnection) {
-        let name = connection.peer?.name ?? ""
-        connection.didMeasure = { [unowned self] in link.didMeasure($0, from: index, name) }
         lastError = nil
         link.endDidOpen(index, cluster: connection.peer?.cluster ?? 0)
         telemetryCursor = TelemetryOutbox.Cursor()

@@ -19,10 +19,7 @@ extension RouterLoop: RouterHost {
 
     var now: Instant { loop.now }
     var wallClock: UInt64 { EventLoop.wallClockNanoseconds() }
-
-    var clusterTime: Timestamp {
-        Timestamp(milliseconds: status.clockOffset.reference(wallClock, at: now) / 1_000_000)
-    }
+    var clusterNanoseconds: UInt64 { status.clock.time }
 
     func schedule(after delay: Nanoseconds, _ body: @escaping () -> Void) {
         loop.schedule(after: delay, body)

@@ -87,6 +87,7 @@ final class RouterLoop: LoopService {
         // This is registered before the transport's own hook, so that whatever `endTurn` sends leaves in the same turn.
         loop.onTurnEnd { [unowned self] in endTurn() }
         transport = RPCTransport(loop: loop)
+        transport.clock = status.clock
         passwords = PasswordChecks(loop: loop)
         keyring.secure(transport)
         keyring.knowsNode = { [unowned self] in router.core.map.nodes[$0].map(\.name) ?? $1 == $1 }
@@ -110,6 +111,7 @@ final class RouterLoop: LoopService {
             [unowned self] in reportTelemetry()
         }
         loop.schedule(after: .seconds(1), repeating: .seconds(1)) { [unowned self] in
+            status.clock.update()
             controllers.ping()
         }
         loop.schedule(after: Self.pingInterval, repeating: Self.pingInterval) { [unowned self] in
@@ -203,6 +205,7 @@ final class RouterLoop: LoopService {
     var lostNodes: [NodeID] { sortedNodes.filter(\.isLost).map(\.node) }
 
     func mapDidChange() {
+        status.clock.setVoters(router.core.map.nodes.elements.map { ($0.name, $0.rpcAddress) })
         for node in router.core.map.nodes.elements where nodes[node.id]?.address != node.rpcAddress
         {
             nodes[node.id]?.close()

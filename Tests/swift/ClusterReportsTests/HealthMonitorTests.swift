@@ -110,6 +110,14 @@ import Testing
         #expect(found.flatMap(\.identity.subjects) == [.node("b"), .router("c")])
     }
 
+    @Test func aJumpOfMostClocksIsCriticalAndBlamesNoDaemon() throws {
+        let check = ClockSkewCheck(offsets: [.node("a"): 9], bound: .zero, jump: 9)
+        #expect(
+            try cluster.findings(.clocksJumped) { $0.clocks = check }.map(\.severity) == [.critical]
+        )
+        #expect(try cluster.findings(.clockSkew) { $0.clocks = check }.isEmpty)
+    }
+
     @Test func eachInputRaisesItsFinding() throws {
         let cases: [(FindingCode, (inout HealthInputs) -> Void)] = [
             (.staleBackendSettings, { $0.staleSettings = "set metadata = etcd" }),

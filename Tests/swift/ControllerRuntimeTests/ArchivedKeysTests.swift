@@ -114,7 +114,7 @@ import ValueCore
     private func read(_ pattern: String, from archive: DataArchive) throws -> [Bytes: KeyDigest] {
         let query = ArchivedKeys.Query(
             database: DatabaseID(1)!, pattern: GlobPattern(Bytes(pattern.utf8)),
-            recoveryPoint: Self.recoveryPoint, isTime: false,
+            recoveryPoint: Self.recoveryPoint, clock: nil,
             cluster: 9, liveTables: [])
         var (keys, reader) = (ArchivedKeys(query, in: archive), KeyFileReader())
         while true {

@@ -34,7 +34,8 @@ final class SingleController {
             metrics: MetadataRaftMetrics(registry), controllerMetrics: ControllerMetrics(registry),
             hello: { Hello(role: .controller, cluster: 0, name: "c1") })
         core = CoreDriver(
-            name: "c1", loop: loop, backend: node, address: AdvertisedAddress("127.0.0.1:1"))
+            name: "c1", loop: loop, backend: node, address: AdvertisedAddress("127.0.0.1:1"),
+            clock: ClusterClock())
         election = Election(
             core: core, settings: ControllerSettings(name: "c1"), log: log, newCluster: newCluster)
         node.onChange = { [unowned election] in election.leadershipChanged() }

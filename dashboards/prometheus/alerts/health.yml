@@ -39,6 +39,18 @@ groups:
             Run kvctl debug runbook {{ $labels.code }}.
           runbook_url: "{{ $externalLabels.runbooks }}/KVReplicasDiverged.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ with $labels.cluster }}?var-cluster={{ urlquery . }}{{ end }}{{ end }}"
+      - alert: KVClocksJumped
+        expr: max by (job, cluster, code) (kvcontroller_findings{code="RK009"}) > 0
+        # The cluster ignores a jump for as long as its size, so a small one is over by then.
+        for: 1m
+        keep_firing_for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Most clocks have jumped"
+          description: *finding
+          runbook_url: "{{ $externalLabels.runbooks }}/KVClocksJumped.md"
+          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-overview{{ with $labels.cluster }}?var-cluster={{ urlquery . }}{{ end }}{{ end }}"
       - alert: KVClientsAffected
         expr: max by (job, cluster, code) (kvcontroller_findings{code=~"RK090|RK091"}) > 0
         for: 5m
@@ -78,7 +90,7 @@ groups:
           max by (job, cluster, code) (
             kvcontroller_findings{
               severity!="notice",
-              code!~"RK003|RK006|RK008|RK010|RK011|RK012|RK013|RK020|RK022|RK023|RK024|RK026|RK035|RK036|RK042|RK045",
+              code!~"RK003|RK006|RK008|RK009|RK010|RK011|RK012|RK013|RK020|RK022|RK023|RK024|RK026|RK035|RK036|RK042|RK045",
               code!~"RK050|RK057|RK060|RK062|RK063|RK066|RK072|RK076|RK081|RK085|RK086|RK087|RK088|RK090|RK091|RK092"
             }
           ) > 0

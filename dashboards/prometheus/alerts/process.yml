@@ -165,8 +165,8 @@ groups:
         annotations:
           summary: "Clock skew on {{ $labels.instance }}"
           description: >-
-            The wall clock of {{ $labels.instance }} ({{ $labels.job }}) differs from the active
-            controller's by {{ $value | humanizeDuration }}.
+            The wall clock of {{ $labels.instance }} ({{ $labels.job }}) differs from the cluster
+            time by {{ $value | humanizeDuration }}.
           runbook_url: "{{ $externalLabels.runbooks }}/KVClockOffset.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-overview{{ with $labels.cluster }}?var-cluster={{ urlquery . }}{{ end }}{{ end }}"
       - alert: KVCertificateExpiring

@@ -155,6 +155,26 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="KVDiskLow", alertstate="firing", severity="warning", job="kvcontrollerd", code="RK022", origin="doctor"}'
             value: 1
+  - name: KVClocksJumped fires
+    interval: 1m
+    input_series:
+      - series: 'kvcontroller_findings{job="kvcontrollerd", instance="controller-1", code="RK009", severity="critical"}'
+        values: '1x20'
+    promql_expr_test:
+      - expr: 'ALERTS{alertname="KVClocksJumped", alertstate="firing"}'
+        eval_time: 2m
+        exp_samples:
+          - labels: 'ALERTS{alertname="KVClocksJumped", alertstate="firing", severity="critical", job="kvcontrollerd", code="RK009"}'
+            value: 1
+  - name: KVClocksJumped is quiet
+    interval: 1m
+    input_series:
+      - series: 'kvcontroller_findings{job="kvcontrollerd", instance="controller-1", code="RK009", severity="critical"}'
+        values: '0 1 0x18'
+    promql_expr_test:
+      - expr: 'ALERTS{alertname="KVClocksJumped", alertstate="firing"}'
+        eval_time: 3m
+        exp_samples: []
   - name: KVClockOffset fires for RK023
     interval: 1m
     input_series:

@@ -209,26 +209,4 @@ struct LivenessMonitor: Sendable {
             }
         }
     }
-
-    /// Marks the nodes whose wall clock is ahead. Record versions never decrease, so a leader there would push all
-    /// later versions ahead, in every group that takes over a shard. Such a node therefore leads only if no other
-    /// can (`MaintenanceWindows` moves its leaders away), and then dates its writes by the controller's clock
-    /// (`ClockOffset.bounded`).
-    func observeClocks(
-        ahead connections: [ConnectionID], _ cluster: inout ClusterRecords, _ outbox: inout Outbox
-    ) {
-        guard outbox.isActive else { return }
-        for node in cluster.nodes.elements {
-            let isAhead = node.connection.map(connections.contains) ?? false
-            guard isAhead != node.isClockAhead else { continue }
-            let id = node.record.id
-            cluster.nodes.update(id) { $0.isClockAhead = isAhead }
-            outbox.decide(
-                isAhead
-                    ? "the clock of \(node.record.name) is ahead: its leaders are moved to "
-                        + "other nodes"
-                    : "the clock of \(node.record.name) is not ahead any more",
-                event: .plain(isAhead ? .clockAhead : .clockCorrected), nodes: [id], in: cluster)
-        }
-    }
 }

@@ -3,6 +3,7 @@ import BackupCore
 import DataBackup
 import EventLoop
 import KVBase
+import RPC
 import RecordFiles
 import ReplicationCore
 import RestoreCore
@@ -18,8 +19,8 @@ struct ArchivedKeys {
         var recoveryPoint: Sequencer
         /// If set, keys are read as of just before this flush or drop of the database, and not at `recoveryPoint`.
         var deletion: DeletionQuery?
-        /// The recovery point was given as a time, not as a record's sequencer.
-        var isTime: Bool
+        /// The cluster's clock if the recovery point was given as a time; otherwise nil.
+        var clock: ClusterClock?
         var cluster: UInt64
         /// The tables that are active in the cluster now. If the backup lacks one that the query needs, the backup is
         /// out of date and the read fails.
@@ -368,9 +369,7 @@ struct ArchivedKeys {
 
     private mutating func plan(_ scan: Scan) throws(DatabaseError) -> RestorePlan {
         let coverage = try loadedCatalog().coverage
-        let clock =
-            query.isTime
-            ? EventLoop.wallClockNanoseconds() + Watermarks.clockDifferenceMax : nil
+        let clock = query.clock.map { $0.time + Watermarks.clockDifferenceMax }
         let ahead = clock.flatMap {
             coverage.archive.ahead(of: $0, scan.table.id, scan.range, at: recoveryPoint)
         }

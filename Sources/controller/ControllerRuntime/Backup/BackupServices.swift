@@ -92,12 +92,12 @@ struct BackupServices {
     }
 
     private func retentionClocks(_ sessions: SessionTable) -> RetentionClocks {
-        let own = EventLoop.wallClockNanoseconds()
+        let own = core.clock.time
         let nodes = sessions.values.compactMap { session -> UInt64? in
             guard session.connection.peer?.role == .node,
                 let offset = session.connection.peerClockOffset
             else { return nil }
-            return UInt64(clamping: Int64(clamping: own) + offset)
+            return UInt64(clamping: Int64(clamping: own) &+ offset)
         }
         return RetentionClocks(controller: own, nodes: nodes, store: nil, newestObject: 0)
     }

@@ -1,5 +1,4 @@
 import BackupCore
-import EventLoop
 import KVBase
 
 /// Converts the admin API's notation for recovery points into sequencers.
@@ -55,8 +54,4 @@ struct RecoveryPointParser {
             DeletionQuery(kind, until: until, liveTable: live)
         )
     }
-}
-
-extension RecoveryPointParser {
-    static var current: Self { Self(now: EventLoop.wallClockNanoseconds()) }
 }

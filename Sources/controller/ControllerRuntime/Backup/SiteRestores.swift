@@ -5,6 +5,7 @@ import ControllerCore
 import DataBackup
 import EventLoop
 import KVBase
+import RPC
 import RestoreCore
 import SecurityCore
 import ShardCore
@@ -172,7 +173,7 @@ final class SiteRestores {
         var options = SitePlan.Options(
             ownCluster: controller.cluster, groups: controller.groups.count)
         if let text = arguments.at {
-            options.recoveryPoint = try RecoveryPointParser.current.sequencer(text)
+            options.recoveryPoint = try RecoveryPointParser(now: core.clock.time).sequencer(text)
         }
         if let text = arguments.cluster {
             guard let cluster = UInt64(hex: text) else {

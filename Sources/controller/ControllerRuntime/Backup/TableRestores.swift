@@ -5,6 +5,7 @@ import ControllerCore
 import DataBackup
 import EventLoop
 import KVBase
+import RPC
 import RestoreCore
 import SecurityCore
 import ShardCore
@@ -39,8 +40,9 @@ final class TableRestores {
         let named = controller.tables.elements.first {
             $0.name == arguments.table && $0.state == .active
         }
-        let (recoveryPoint, deletion) = try RecoveryPointParser.current.recoveryPoint(
-            arguments.at, live: named?.id)
+        let (recoveryPoint, deletion) = try RecoveryPointParser(now: context.core.clock.time)
+            .recoveryPoint(
+                arguments.at, live: named?.id)
         var keys = KeyRange.all
         if let from = arguments.from { keys.start = try key(from) }
         if let to = arguments.to { keys.end = try key(to) }
@@ -94,9 +96,10 @@ final class TableRestores {
     ) {
         let (id, progress) = job
         let deletion = inquiry.deletion
+        let clock = isTime ? context.core.clock : nil
         runPlanning(until: context.core.loop.now + Watermarks.timeout) {
             () throws(DatabaseError) -> RestoreRequest in
-            let request = try Self.plan(inquiry, live, isTime: isTime, in: archive, progress)
+            let request = try Self.plan(inquiry, live, clock: clock, in: archive, progress)
             guard isDry else { return request }
             // In a real run the nodes find damaged objects, as they read them.
             let assessed =
@@ -167,10 +170,11 @@ final class TableRestores {
         }
     }
 
-    /// Loads the backup's catalogue, adds the `live` tables that it lacks, and plans the restore. `isTime` means that
-    /// the recovery point was given as a wall-clock time, not as a sequencer.
+    /// Loads the backup's catalogue, adds the `live` tables that it lacks, and plans the restore. `clock` is nil if
+    /// the recovery point was given as a sequencer, not as a time.
     private static func plan(
-        _ inquiry: RestoreInquiry, _ live: MetadataTables, isTime: Bool, in archive: DataArchive,
+        _ inquiry: RestoreInquiry, _ live: MetadataTables, clock: ClusterClock?,
+        in archive: DataArchive,
         _ progress: JobProgress
     ) throws(DatabaseError) -> RestoreRequest {
         var inquiry = inquiry
@@ -178,9 +182,7 @@ final class TableRestores {
         var known = try archive.load { progress.set(done: $0, total: $1) }
         known.adopt(live, at: inquiry.recoveryPoint)
         // Nothing in the backup can be later than now, apart from the skew of the nodes' clocks.
-        if isTime {
-            inquiry.clock = EventLoop.wallClockNanoseconds() + Watermarks.clockDifferenceMax
-        }
+        if let clock { inquiry.clock = clock.time + Watermarks.clockDifferenceMax }
         return try inquiry.plan(in: known)
     }
 

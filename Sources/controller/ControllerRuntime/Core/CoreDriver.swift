@@ -1,6 +1,7 @@
 import ControllerCore
 import EventLoop
 import KVBase
+import RPC
 import WireProtocol
 
 /// Feeds events to the deterministic `Controller` and hands its effects to `perform`, in order. It also tells the other
@@ -10,6 +11,7 @@ final class CoreDriver {
     let loop: EventLoop
     let backend: any MetadataBackend
     let address: AdvertisedAddress
+    let clock: ClusterClock
     /// The callback that carries out one effect of the core. It may call `step` again.
     var perform: (ControllerEffect) -> Void = { _ in }
     /// Sees each step before its effects are carried out, so that the simulator can check invariants.
@@ -24,11 +26,15 @@ final class CoreDriver {
     /// The effects of the outermost `step` call and of the calls nested in it, kept in order until all are carried out.
     private var due: [(effect: ControllerEffect, isResigning: Bool)] = []
 
-    init(name: String, loop: EventLoop, backend: any MetadataBackend, address: AdvertisedAddress) {
+    init(
+        name: String, loop: EventLoop, backend: any MetadataBackend, address: AdvertisedAddress,
+        clock: ClusterClock
+    ) {
         self.name = name
         self.loop = loop
         self.backend = backend
         self.address = address
+        self.clock = clock
     }
 
     func install(_ controller: Controller?) { self.controller = controller }
@@ -55,7 +61,7 @@ final class CoreDriver {
         self.isResigning = false
     }
 
-    func sendWallClock() { step(.clock(EventLoop.wallClockMillis())) }
+    func sendWallClock() { step(.clock(clock.time / 1_000_000)) }
 
     // MARK: Role
 

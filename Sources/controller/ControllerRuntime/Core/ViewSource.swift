@@ -2,6 +2,7 @@ import ClusterReports
 import ControllerCore
 import EventLoop
 import KVBase
+import RPC
 
 /// Builds the `ClusterViews` from which verbs, health checks and metrics read.
 struct ViewSource {
@@ -12,7 +13,7 @@ struct ViewSource {
     func views(of controller: Controller) -> ClusterViews {
         var views = ClusterViews(
             controller: controller, now: core.loop.now,
-            wallClockNanoseconds: EventLoop.wallClockNanoseconds())
+            wallClockNanoseconds: core.clock.time)
         views.snapshotProgress = metadataBackup?.service.progress.map(SnapshotProgress.init)
         views.verifying = [
             metadataBackup?.verifications.progress, dataBackup?.verifications.progress,

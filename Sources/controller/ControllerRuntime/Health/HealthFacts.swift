@@ -34,7 +34,9 @@ struct HealthFacts {
             inputs.peers[session.id] = peer
             if let offset = session.connection.peerClockOffset { offsets[peer] = offset }
         }
-        inputs.clocks = ClockSkewCheck(offsets: offsets, bound: ClockOffset.warningBound)
+        offsets[Subject(.controller, core.name)] = core.clock.offset
+        inputs.clocks = ClockSkewCheck(
+            offsets: offsets, bound: ClusterClock.warningBound, jump: core.clock.disputedJump)
         inputs.refusedHosts = keyring.persistentRefusals.map { ($0.host, $0.reason) }
         inputs.canSignCertificates = rootSecret.signer != nil
         inputs.usesEtcd = peers.metadataRaft == nil

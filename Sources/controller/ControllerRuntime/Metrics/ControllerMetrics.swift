@@ -49,7 +49,7 @@ struct ControllerMetrics: Sendable {
     private let shards: [Gauge]
     private let groups: [Gauge]
     let connections: Gauge
-    let clockOffset = ClockOffset()
+    let clock = ClusterClock()
     /// Exports the cluster's metrics only while this controller is active, because a standby's view is incomplete.
     private let active = MetricsSwitch()
 
@@ -112,9 +112,9 @@ struct ControllerMetrics: Sendable {
         connections = registry.gauge(
             "kvcontroller_connections",
             "Open connections of nodes, routers, tools and controllers.")
-        let (active, clockOffset) = (active, clockOffset)
-        registry.gauge(ClockOffset.metricName, ClockOffset.metricHelp) {
-            clockOffset.value(at: EventLoop.monotonicNow()).map { Double($0) / 1e9 }
+        let (active, clock) = (active, clock)
+        registry.gauge(ClusterClock.metricName, ClusterClock.metricHelp) {
+            clock.offsetSeconds
         }
         nodes = Self.nodeStates.map {
             registry.gauge(

@@ -34,8 +34,6 @@ final class ControllerSession: RPCConnectionDelegate {
     /// Table requests that wait until the map has been sent.
     var held: [(request: TableRequest, origin: RequestOrigin?, token: UInt32)] = []
     var requestsWaiting = 0
-    /// Whether the last check by `ClockMonitor` found the peer's clock too far ahead.
-    var isClockAhead = false
     /// If the peer is a controller, its replica ID in the metadata group, once it has introduced itself; nil otherwise.
     var member: ReplicaID?
     /// The latest registration of the node on this connection.
@@ -46,7 +44,8 @@ final class ControllerSession: RPCConnectionDelegate {
     var isStopping = false
     /// The number of the newest security state that the peer has confirmed.
     private(set) var securityConfirmed: UInt64 = 0
-    private var securityUnconfirmed: [UInt64] = []
+    /// The states that were sent since, each with the number of the ping that followed it.
+    private var securityUnconfirmed: [(state: UInt64, ping: UInt64)] = []
 
     init(id: ConnectionID, connection: RPCConnection, delegate: any ControllerSessionDelegate) {
         self.id = id
@@ -128,12 +127,14 @@ final class ControllerSession: RPCConnectionDelegate {
         let visible = peer.role == .router ? state : state.withoutPasswords
         connection.send(.security) { visible.encode(into: &$0) }
         // The response to a later ping confirms that the peer has processed the state.
-        securityUnconfirmed.append(state.number)
-        connection.didMeasure = { [weak self] _ in
-            guard let self, !securityUnconfirmed.isEmpty else { return }
-            securityConfirmed = securityUnconfirmed.removeFirst()
-        }
         connection.ping()
+        securityUnconfirmed.append((state.number, connection.pingCount.sent))
+        connection.didMeasure = { [weak self] _ in
+            guard let self, securityUnconfirmed.first?.ping == connection.pingCount.answered else {
+                return
+            }
+            securityConfirmed = securityUnconfirmed.removeFirst().state
+        }
     }
 
     func admit(_ admission: Admission?, _ error: DatabaseError?) {

@@ -6,6 +6,7 @@ import DataBackup
 import EventLoop
 import KVBase
 import ObjectStore
+import RPC
 
 /// Handles the verbs about the data backup, except restores.
 struct DataBackupVerbs {
@@ -50,8 +51,8 @@ struct DataBackupVerbs {
         let ends = call.request.enabled == false
         let recoveryPoint =
             ends
-            ? try RecoveryPointParser.current.sequencer(call.request.at)
-            : try RecoveryPointParser.current.pastSequencer(call.request.at)
+            ? try RecoveryPointParser(now: context.core.clock.time).sequencer(call.request.at)
+            : try RecoveryPointParser(now: context.core.clock.time).pastSequencer(call.request.at)
         let backup = try backups.requireData()
         let controller = try context.controller()
         let archive = backup.destination.archive(of: controller.cluster)

@@ -27,13 +27,15 @@ struct KeyReadVerbs {
         }
         let permissions = rules.map { CompiledPermissions($0, in: .database(database.number)) }
         let liveTables = controller.tables.elements.filter { $0.state == .active }
-        let (recoveryPoint, deletion) = try RecoveryPointParser.current.recoveryPoint(
-            call.request.at, live: liveTables.first { $0.database == database }?.id)
+        let (recoveryPoint, deletion) = try RecoveryPointParser(now: context.core.clock.time)
+            .recoveryPoint(
+                call.request.at, live: liveTables.first { $0.database == database }?.id)
         let query = ArchivedKeys.Query(
             database: database,
             pattern: try GlobPattern(validating: Bytes(call.request.pattern.utf8)),
             recoveryPoint: recoveryPoint,
-            deletion: deletion, isTime: deletion == nil && Sequencer(call.request.at) == nil,
+            deletion: deletion,
+            clock: deletion == nil && Sequencer(call.request.at) == nil ? context.core.clock : nil,
             cluster: controller.cluster,
             liveTables: liveTables,
             includesStreamCounters: call.request.streamCounters == true)

@@ -13,7 +13,7 @@ final class NodeContext {
     let log: ComponentLog
     let metrics: NodeMetrics
     let limits: NodeLimits
-    let clockOffset: ClockOffset
+    let clock: ClusterClock
     let transport: RPCTransport
     let peers: PeerLinks
     /// Runs jobs on worker threads, and their continuations on the loop.
@@ -33,13 +33,14 @@ final class NodeContext {
     init(
         settings: NodeSettings, limits: NodeLimits, cluster: ClusterView, random: SeededRandom,
         transport: RPCTransport, loop: EventLoop, log: ComponentLog, metrics: NodeMetrics,
-        clockOffset: ClockOffset, memory: NodeMemory
+        clock: ClusterClock, memory: NodeMemory
     ) {
         (self.settings, self.limits, self.cluster, self.random) = (
             settings, limits, cluster, random
         )
         (self.transport, self.loop, self.log, self.metrics) = (transport, loop, log, metrics)
-        (self.clockOffset, self.memory, heldReplies) = (clockOffset, memory, HeldReplies(memory))
+        (self.clock, self.memory, heldReplies) = (clock, memory, HeldReplies(memory))
+        transport.clock = clock
         times = RequestTimes(slowAfter: settings.slowRequest)
         var hello: (NodeID) -> Hello = { _ in Hello(role: .node, cluster: 0, name: "") }
         peers = PeerLinks(transport: transport) { hello($0) }
@@ -50,8 +51,8 @@ final class NodeContext {
     /// The monotonic clock, read again at each call.
     var now: Instant { loop.now }
 
-    /// The wall clock by which records are dated, in nanoseconds since 1970.
-    var versionTime: UInt64 { clockOffset.bounded(EventLoop.wallClockNanoseconds(), at: now) }
+    /// The cluster time, by which records are dated, in nanoseconds since 1970.
+    var versionTime: UInt64 { clock.time }
 
     /// The finalized format version that this node has recorded on its disks. The node writes no newer format, and the
     /// version never decreases.

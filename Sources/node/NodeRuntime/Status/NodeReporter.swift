@@ -71,13 +71,12 @@ final class NodeReporter {
 
     /// The groups led here whose sequencer time is further in the future than clocks may differ, the furthest first.
     private var datedAhead: [DatedAhead] {
-        let wallClock = EventLoop.wallClockNanoseconds()
-        let present = Instant(
-            nanoseconds: context.clockOffset.reference(wallClock, at: context.now))
+        let present = Instant(nanoseconds: context.versionTime)
         let ahead = services.replicas.elements.filter(\.isLeader).compactMap {
             replica -> DatedAhead? in
             let time = Instant(nanoseconds: replica.writes.clock.floor.time) - present
-            return time > ClockOffset.bound ? DatedAhead(group: replica.group, time: time) : nil
+            return time > ClusterClock.tolerance
+                ? DatedAhead(group: replica.group, time: time) : nil
         }
         return Array(ahead.sorted { $0.time > $1.time }.prefix(Self.datedAheadMax))
     }

@@ -141,7 +141,7 @@ final class NodeStatus: Sendable {
         var scrub: DiskScrub
     }
 
-    let clockOffset = ClockOffset()
+    let clock = ClusterClock()
     private let current = Mutex(Snapshot())
     private let tickCount = Atomic<UInt64>(0)
 
@@ -236,8 +236,8 @@ final class NodeStatus: Sendable {
         registry.gauge(
             "kvnode_retained_log_bytes", "Payload bytes of log entries held in memory."
         ) { [self] in Double(read().retainedBytes) }
-        registry.gauge(ClockOffset.metricName, ClockOffset.metricHelp) { [clockOffset] in
-            clockOffset.value(at: EventLoop.monotonicNow()).map { Double($0) / 1e9 }
+        registry.gauge(ClusterClock.metricName, ClusterClock.metricHelp) { [clock] in
+            clock.offsetSeconds
         }
         registerRecovery(in: registry)
         registerTraffic(in: registry)

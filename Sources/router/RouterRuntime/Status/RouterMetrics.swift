@@ -13,8 +13,8 @@ enum RouterMetrics {
         registerRouting(registry, status)
         registerQuorum(registry, status)
         registerConnections(registry, status)
-        registry.gauge(ClockOffset.metricName, ClockOffset.metricHelp) {
-            status.clockOffset.value(at: EventLoop.monotonicNow()).map { Double($0) / 1e9 }
+        registry.gauge(ClusterClock.metricName, ClusterClock.metricHelp) {
+            status.clock.offsetSeconds
         }
     }
 

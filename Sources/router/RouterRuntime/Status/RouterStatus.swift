@@ -50,7 +50,7 @@ struct RouterSnapshot: Sendable {
 
 /// The router state that the event loop last published, for the threads that serve metrics and health checks.
 final class RouterStatus: Sendable {
-    let clockOffset = ClockOffset()
+    let clock = ClusterClock()
     let unprovenClients = Mutex(UnauthenticatedClients())
     let quotas = Mutex<[QuotaLimiter.Statistics]>([])
     private let snapshot = Mutex(RouterSnapshot())
