@@ -47,7 +47,6 @@ def test_offsets_are_measured_and_named(tmp_path, shifting_library, metadata):
             offset = wait_for(lambda: scrape(daemon)[OFFSET][1], what=f"an offset of {name}")[0][2]
             # One machine, one clock: only what the round trip leaves open.
             assert abs(offset) < 0.2, name
-            assert name != acting or offset == 0
         assert not findings(cluster)
 
         standby = next(name for name in cluster.daemons
@@ -67,8 +66,6 @@ def test_offsets_are_measured_and_named(tmp_path, shifting_library, metadata):
                 [("node-2", "ahead of"), ("router-1", "behind"), (standby, "ahead of")],
                 key=lambda pair: f"the clock of {pair[0]}")):
             assert text.startswith(f"the clock of {name} is ") and word in text, texts
-            assert acting in text
-        # Most agree with the controller, so it is not the one to look at.
         assert all(finding["advice"].startswith("correct the clock") for finding in found), found
         # Nothing depends on it but times that people read: the cluster serves.
         cluster.redis().execute_command("KV.CREATE", "clocks")
@@ -81,33 +78,55 @@ def test_offsets_are_measured_and_named(tmp_path, shifting_library, metadata):
         cluster.down("--wipe", "--yes")
 
 
-def test_no_record_is_dated_by_a_clock_that_is_ahead(tmp_path, shifting_library):
-    def shifted(hours):
-        return {"LD_PRELOAD": str(shifting_library), "CLOCK_SHIFT": str(hours * 3_600 * 10**9)}
-
-    def hours_ahead():
-        version = client.execute_command("KV.PUT", "t", "k", "v")
-        return (int(version[:16], 16) / 1e9 - time.time()) / 3_600
-
+def test_sequencers_that_are_ahead_change_no_ttl(tmp_path, shifting_library):
     # All clocks are ahead, so nobody there can tell.
-    cluster = Cluster(tmp_path / "cluster", "--nodes", "1", "--spares", "0", "--replicas", "1",
-                      "--groups", "1", environment=shifted(2))
+    cluster = Cluster(tmp_path / "cluster", "--nodes", "1", "--spares", "0", "--replicas", "1", "--groups", "1",
+                      environment={"LD_PRELOAD": str(shifting_library), "CLOCK_SHIFT": str(7_200 * 10**9)})
     try:
         cluster.up()
         client = cluster.redis()
         client.execute_command("KV.CREATE", "t")
         client.hset("t", "k", "v")
-        assert hours_ahead() == pytest.approx(2, abs=0.1)
+        client.set("k", "v")
         cluster.environment = {}
         for name in ("controller-1", "node-1"):
             restart(cluster, name)
         wait_for(lambda: "RK027" in [finding["code"] for finding in cluster.json("doctor")["findings"]],
                  what="a finding that records are dated ahead")
-        # The node's alone: versions go on from where they were.
-        restart(cluster, "node-1", **shifted(5))
-        wait_for(lambda: (value(cluster.daemons["node-1"], OFFSET) or 0) > 4 * 3_600,
-                 what="an offset of 5 hours")
-        assert wait_for(hours_ahead, what="a write") == pytest.approx(2, abs=0.1)
+        version = wait_for(lambda: client.execute_command("KV.PUT", "t", "k", "v"), what="a write")
+        assert int(version[:16], 16) / 1e9 == pytest.approx(time.time() + 7_200, abs=360)
+        wait_for(lambda: client.set("lock", "mine", ex=60) and client.expiretime("lock") < time.time() + 120,
+                 what="a TTL that counts from the present")
+    finally:
+        cluster.down("--wipe", "--yes")
+
+
+def test_a_wrong_clock_of_the_controller_and_the_leader_ends_no_record(tmp_path):
+    clock = Clock(tmp_path / "clock", preloadable("stepped_clock", tmp_path))
+    cluster = Cluster(tmp_path / "cluster", "--nodes", "3", "--spares", "0", "--groups", "1")
+    wrong = ("controller-1", "node-1")
+    keys = [f"token:{number}" for number in range(100)]
+    try:
+        cluster.up()
+        cluster.wait_until_risen()
+        client = cluster.redis()
+        for name in wrong:
+            restart(cluster, name, **clock.environment)
+            wait_for(lambda: value(cluster.daemons[name], OFFSET) is not None, what=f"an offset of {name}")
+        for key in keys:
+            wait_for(lambda: client.set(key, "x", ex=7 * 86_400), what="a write")
+        group = wait_for(lambda: cluster.group_of("_keys"), what="the group")["id"]
+        wait_for(lambda: cluster.group_of("_keys")["leader"] == "node-1"
+                 or cluster.kvctl("transfer", group, "node-1", "--wait").returncode == 0, what="node-1 as the leader")
+        for step in (30 * 86_400, -60 * 86_400):
+            clock.step(step)
+            for _ in range(30):
+                client.set("lock", "mine", ex=60)
+                assert client.expiretime("lock") == pytest.approx(time.time() + 60, abs=20)
+                assert client.exists(*keys) == len(keys)
+                time.sleep(0.1)
+            wait_for(lambda: sorted(finding["text"].split()[3] for finding in findings(cluster)) == list(wrong),
+                     what="findings about the wrong clocks")
     finally:
         cluster.down("--wipe", "--yes")
 
@@ -137,7 +156,7 @@ def test_a_clock_that_jumps_ahead_ends_no_record(tmp_path):
 
 
 @pytest.mark.extended
-def test_wall_clocks_that_stand_still_stop_only_deadlines(tmp_path):
+def test_wall_clocks_that_stand_still_stop_nothing(tmp_path):
     clock = Clock(tmp_path / "clock", preloadable("stepped_clock", tmp_path))
     cluster = Cluster(tmp_path / "cluster", "--nodes", "3", "--spares", "0", "--groups", "1", environment=clock.environment)
     versions = []
@@ -160,7 +179,7 @@ def test_wall_clocks_that_stand_still_stop_only_deadlines(tmp_path):
         stopped = int(time.time())
         clock.stop_at(stopped)
         client.set("early", "v", ex=2)
-        dated = write()
+        write()
 
         leader = cluster.group_of("t")["leader"]
         cluster.keep_away(leader)
@@ -170,15 +189,12 @@ def test_wall_clocks_that_stand_still_stop_only_deadlines(tmp_path):
         # It has started at the very time at which it led before.
         wait_for(lambda: cluster.kvctl("transfer", cluster.group_of("t")["id"], leader, "--wait").returncode == 0,
                  what="the former leader")
-        wait_for(lambda: time.time() > dated + 5, what="a time behind both deadlines")
-        assert write() == pytest.approx(dated, abs=1)
-        client.set("late", "v", ex=2)
-        assert client.pexpiretime("late") / 1_000 == pytest.approx(dated + 2, abs=1.5)
-        assert client.mget("early", "late", "lasting") == [b"v"] * 3
+        wait_for(lambda: client.mget("early", "lasting") == [None, b"v"], what="the end of a record")
+        wait_for(lambda: write() > stopped + 5, what="versions of the present")
 
         clock.stop_at(0)
-        wait_for(lambda: client.mget("early", "late", "lasting") == [None, None, b"v"], what="the end of two records")
-        wait_for(lambda: write() > dated + 5, what="versions of the present")
+        wait_for(lambda: abs(write() - time.time()) < 2, what="versions of the true time")
+        assert client.get("lasting") == b"v"
     finally:
         clock.stop_at(0)
         cluster.down("--wipe", "--yes")

@@ -171,7 +171,7 @@ import ValueCore
     @Test func aReadJudgesByTheGroupsTimeFirst() throws {
         var state = GroupState(membership: .empty)
         state.floor = sequencer(100)
-        let time = ReadTime(floor: state.floor, clock: 200 * 1_000_000)
+        let time = ReadTime(group: state.time, clock: 200 * 1_000_000)
         func standing(_ deadline: UInt64, _ time: ReadTime) -> ReadTime.Expiry {
             time.expiry(
                 of: StoredValue(
@@ -182,7 +182,7 @@ import ValueCore
         #expect(standing(100, time) == .ending && standing(199, time) == .ending)
         #expect(standing(200, time) == .there)
         // A clock that is behind the group.
-        let late = ReadTime(floor: state.floor, clock: 1)
+        let late = ReadTime(group: state.time, clock: 1)
         #expect(standing(99, late) == .over && standing(100, late) == .there)
         // A shard that was taken over brings a later time than an operation has that was logged before.
         #expect(state.time(of: sequencer(90)) == Timestamp(milliseconds: 100))
@@ -217,7 +217,7 @@ import ValueCore
             group: UInt64, clock: UInt64, _ names: Bytes, flags: OperationFlags = []
         ) throws -> (ReadTime.Expiry, Bytes?) {
             try content.withUnsafeBytes { content in
-                let time = ReadTime(floor: sequencer(group), clock: clock * 1_000_000)
+                let time = ReadTime(group: Timestamp(sequencer(group)), clock: clock * 1_000_000)
                 let hash = StoredValue(kind: .hash, content: content)
                 let (standing, excerpt) = try with(.readRecord, names, flags: flags) {
                     try time.expiry(of: hash, $0.fieldNames())

@@ -37,21 +37,42 @@ public enum LoggedStep {
 }
 
 /// A batch of steps under one base sequencer. Step `i` has the sequencer `base.advanced(by: i)`.
+///
+/// From format version 8, the top bits of the encoded count say that the payload ends with a time.
 public struct CommandBatch {
+    private static let timeFlag: UInt32 = 1 << 31
+    private static let correctionFlag: UInt32 = 1 << 30
+
     public let base: Sequencer
     public let count: UInt32
+    /// Nil if the batch checks expiry against the time of the group's sequencers.
+    public let time: EntryTime?
     private var reader: ByteReader
 
     /// Decodes the header of a command entry's payload. `payload` must outlive this value.
     public init(_ payload: UnsafeRawBufferPointer) throws(DatabaseError) {
         reader = ByteReader(payload)
         base = try reader.readSequencer()
-        count = try reader.readUInt32()
+        let word = try reader.readUInt32()
+        if word & Self.timeFlag == 0 {
+            (count, time) = (word, nil)
+        } else {
+            var tail = ByteReader(UnsafeRawBufferPointer(rebasing: payload.suffix(8)))
+            count = word & ~(Self.timeFlag | Self.correctionFlag)
+            time = EntryTime(
+                Timestamp(milliseconds: try tail.readUInt64()),
+                isCorrection: word & Self.correctionFlag != 0)
+        }
         guard count == 0 || count - 1 <= UInt32.max - base.counter else {
             throw DatabaseError(
                 .malformed,
                 "corrupt log entry: invalid sequencer range: \(count) starting at \(base)")
         }
+    }
+
+    /// Returns the bits of the encoded count that announce `time`.
+    static func flags(for time: EntryTime?) -> UInt32 {
+        time.map { timeFlag | ($0.isCorrection ? correctionFlag : 0) } ?? 0
     }
 
     /// Decodes and returns the next step. Call it at most `count` times.

@@ -182,7 +182,7 @@ extension GroupState {
                 try take(OwnedShard(shard: shard, partitioning: partitioning, phase: phase))
             ]
         }
-        floor = max(floor, given)
+        inherit(given)
         return effect
     }
 
@@ -203,7 +203,7 @@ extension GroupState {
         owned.shard.epoch = shard.epoch.next()
         effect.cleared = [try take(owned)]
         effect.takenOver = owned
-        floor = max(floor, given)
+        inherit(given)
         return effect
     }
 
@@ -226,7 +226,7 @@ extension GroupState {
                         from: .archive(records), floor: records.recoveryPoint,
                         cursor: shard.range.start)))
         ]
-        floor = max(floor, records.recoveryPoint)
+        inherit(records.recoveryPoint)
         return effect
     }
 

@@ -11,6 +11,10 @@ public struct GroupState: Sendable {
     public var membership: Membership
     /// The highest sequencer applied; a new leader's clock starts above it.
     public var floor: Sequencer
+    /// The group time, if the last batch carried a time; see `time`.
+    public internal(set) var loggedTime: Timestamp?
+    /// The time that the batch being applied carries. It is not stored.
+    var batchTime: Timestamp?
     public internal(set) var shards = SortedRecords<ShardID, OwnedShard>()
     /// Shards that were given up, with the epoch up to which this group will not take them again:
     /// a command that comes late must not bring one back.
@@ -181,7 +185,7 @@ public struct GroupState: Sendable {
     private static let shardBytes = 80
     private static let releasedBytes = 12
 
-    /// Encodes the membership and shards. The position and floor are kept in the applied record instead, which is
+    /// Encodes the membership and shards. The position, floor and time are kept in the applied record instead, which is
     /// written with every batch.
     public func encode(into writer: inout ByteWriter) {
         membership.encode(into: &writer)
@@ -232,10 +236,12 @@ public struct GroupState: Sendable {
     }
 
     public init(
-        from reader: inout ByteReader, applied: LogPosition, floor: Sequencer
+        from reader: inout ByteReader, applied: LogPosition, floor: Sequencer,
+        time: Timestamp? = nil
     ) throws(DatabaseError) {
         self.applied = applied
         self.floor = floor
+        loggedTime = time
         membership = try Membership(from: &reader)
         for owned in try reader.readList(
             elementBytesMin: 20,

@@ -1,14 +1,30 @@
-// By which time a group judges deadlines: that of its sequencers, which only rises and is the same on every
-// replica at the same place of the log.
+// The time against which a group checks deadlines. It is the same on every replica at the same index of the log.
 
 import KVBase
 import ValueCore
 
 extension GroupState {
-    /// Returns the time against which an operation logged with `sequencer` checks expiry: the later of the times of
-    /// `sequencer` and of the group's floor. Taking over a shard may have raised the floor since the sequencer was
-    /// issued.
-    public func time(of sequencer: Sequencer) -> Timestamp { Timestamp(max(floor, sequencer)) }
+    /// The group time: the time that the log has carried, or else that of the floor.
+    public var time: Timestamp { loggedTime ?? Timestamp(floor) }
+
+    /// Returns the time against which an operation logged with `sequencer` checks expiry. Without a logged time, it is
+    /// the later of the times of `sequencer` and of the floor, which taking over a shard may have raised meanwhile.
+    public func time(of sequencer: Sequencer) -> Timestamp {
+        loggedTime ?? Timestamp(max(floor, sequencer))
+    }
+
+    /// Adopts the time of a batch, before its first step is applied.
+    public mutating func beginBatch(at entry: EntryTime?) {
+        (loggedTime, batchTime) = (entry?.groupTime(after: time), entry?.time)
+    }
+
+    /// Continues from `given`, the floor of a shard's former owner. The time rises too, so that records which expired
+    /// there stay expired, but no further than clocks may differ: that floor may stem from a wrong clock.
+    mutating func inherit(_ given: Sequencer) {
+        floor = max(floor, given)
+        guard let batchTime else { return }
+        loggedTime = max(time, min(Timestamp(given), batchTime + EntryTime.leadMax))
+    }
 }
 
 /// The two times against which a leader checks expiry in a read that is not logged: the group time, and its own clock.
@@ -26,9 +42,9 @@ public struct ReadTime: Sendable {
     private let group: Timestamp
     private let present: Timestamp
 
-    /// `floor` is the group's sequencer floor. `clock` is the node's wall clock, in nanoseconds since 1970.
-    public init(floor: Sequencer, clock: UInt64) {
-        group = Timestamp(floor)
+    /// `group` is the group time. `clock` is the cluster time, in nanoseconds since 1970.
+    public init(group: Timestamp, clock: UInt64) {
+        self.group = group
         present = max(group, Timestamp(milliseconds: clock / 1_000_000))
     }
 

@@ -204,21 +204,26 @@ public enum StorageLayout {
         return (GroupID(integer(start)), ReplicaID(integer(start + 4)))
     }
 
-    public static func encodeApplied(_ position: LogPosition, floor: Sequencer) -> Bytes {
-        var writer = ByteWriter(reserving: 32)
+    public static func encodeApplied(_ position: LogPosition, floor: Sequencer, time: Timestamp?)
+        -> Bytes
+    {
+        var writer = ByteWriter(reserving: 40)
         writer.write(position.index)
         writer.write(position.term)
         writer.write(floor)
+        if let time { writer.write(time.milliseconds) }
         return writer.bytes
     }
 
     public static func decodeApplied(_ bytes: Bytes) throws(DatabaseError) -> (
-        LogPosition, floor: Sequencer
+        LogPosition, floor: Sequencer, time: Timestamp?
     ) {
         try ByteReader.decode(bytes) { (reader) throws(DatabaseError) in
             let index: LogIndex = try reader.read()
             let term: Term = try reader.read()
-            return (LogPosition(index: index, term: term), try reader.readSequencer())
+            let floor = try reader.readSequencer()
+            let time = reader.isAtEnd ? nil : Timestamp(milliseconds: try reader.readUInt64())
+            return (LogPosition(index: index, term: term), floor, time)
         }
     }
 

@@ -117,8 +117,15 @@ final class ShardView: ProgramHost {
         shardKeys =
             isForWorker ? programs.listings.keys(of: shards.main, in: engine, unapplied: nil) : nil
         clock = writes.clock
-        now = Timestamp(milliseconds: max(clock.floor.time, wallClock) / 1_000_000)
-        loggedTime = basis == .applied ? Timestamp(live.state.floor) : now
+        if let entry = writes.entryClock.current {
+            // A correction takes effect only for programs that are logged after it.
+            now =
+                basis == .applied
+                ? max(live.state.time, entry.time) : entry.groupTime(after: live.state.time)
+        } else {
+            now = Timestamp(milliseconds: max(clock.floor.time, wallClock) / 1_000_000)
+        }
+        loggedTime = basis == .applied ? live.state.time : now
         allowsLargeFields = formatVersion >= .largeFields
         self.formatVersion = formatVersion
         if job.transaction != nil, formatVersion >= .hashPrograms {

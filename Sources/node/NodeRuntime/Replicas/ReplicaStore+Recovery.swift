@@ -16,11 +16,11 @@ extension ReplicaStore {
             let state = try engine.value(of: StorageLayout.stateKey(id)),
             let garbage = try engine.value(of: StorageLayout.garbageKey(id))
         else { return nil }
-        let (position, floor) = try StorageLayout.decodeApplied(applied)
+        let (position, floor, time) = try StorageLayout.decodeApplied(applied)
         var contents = StoreContents(
             id: id,
             state: try ByteReader.decode(state) { (reader) throws(DatabaseError) in
-                try GroupState(from: &reader, applied: position, floor: floor)
+                try GroupState(from: &reader, applied: position, floor: floor, time: time)
             })
         if let cursors = try engine.value(of: StorageLayout.cursorsKey(id)) {
             try ByteReader.decode(cursors) { (reader) throws(DatabaseError) in

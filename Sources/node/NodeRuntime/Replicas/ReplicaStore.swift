@@ -123,7 +123,8 @@ final class ReplicaStore {
         if next.state.applied != contents.state.applied || changes.entersCatalog {
             changes.batch.put(
                 StorageLayout.appliedKey(next.id),
-                StorageLayout.encodeApplied(next.state.applied, floor: next.state.floor))
+                StorageLayout.encodeApplied(
+                    next.state.applied, floor: next.state.floor, time: next.state.loggedTime))
         }
         if changes.entersCatalog {
             changes.batch.put(
