@@ -271,7 +271,7 @@ class FakeNode:
                 elif kind in self.serves:
                     self.serves[kind](self, writer, Reader(body))
                 elif kind == PING and not self.is_silent:
-                    writer.write(frame(PONG, body[:8] + bytes(8)))
+                    writer.write(frame(PONG, body[:8] + struct.pack("<Q", time.time_ns())))
         except (asyncio.IncompleteReadError, ConnectionError):
             pass
         finally:

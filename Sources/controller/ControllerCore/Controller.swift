@@ -123,8 +123,6 @@ public struct Controller: Sendable {
             authority.handle(request, .asked(body), records, &outbox)
         case .securityMembers(let members): authority.observe(members, records, &outbox)
         case .foundSecurity(let state): authority.found(with: state, records, &outbox)
-        case .clocksAhead(let connections):
-            liveness.observeClocks(ahead: connections, &records, &outbox)
         }
     }
 

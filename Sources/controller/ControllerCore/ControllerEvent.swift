@@ -88,6 +88,4 @@ public enum ControllerEvent: Sendable {
     /// Offers this controller's own security state for storing, because daemons already use it but the metadata has
     /// none. The state's `number` is 1 in a cluster that was created with it.
     case foundSecurity(SecurityState)
-    /// The connections of the daemons whose wall clock is too far ahead of this controller's. Sent twice a second.
-    case clocksAhead([ConnectionID])
 }

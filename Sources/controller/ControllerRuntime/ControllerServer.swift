@@ -98,7 +98,7 @@ final class ControllerServer: LoopService {
         }
         core = CoreDriver(
             name: settings.core.name, loop: loop, backend: backend,
-            address: AdvertisedAddress(settings.ownAddress))
+            address: AdvertisedAddress(settings.ownAddress), clock: metrics.clock)
         election = Election(core: core, settings: settings.core, log: log) { [keyring] in
             NewCluster(
                 formatVersion: settings.metadataRaft.initialFormatVersion, security: keyring.state)
@@ -132,8 +132,7 @@ final class ControllerServer: LoopService {
             tableRequests: metrics.tableRequests)
         maps = MapFeed(core: core, sessions: sessions, didCatchUp: requests.submitHeld)
         quotas = QuotaFeed(core: core, sessions: sessions)
-        clocks = ClockMonitor(
-            core: core, sessions: sessions, peers: peers, offset: metrics.clockOffset)
+        clocks = ClockMonitor(core: core, sessions: sessions, peers: peers)
 
         // Security.
         let dials = DialThrottle()
@@ -411,7 +410,7 @@ final class ControllerServer: LoopService {
         core.sendWallClock()
         metrics.update(
             controller, progress: source.views(of: controller).percents(), now: core.loop.now,
-            wallClock: EventLoop.wallClockNanoseconds())
+            wallClock: core.clock.time)
     }
 
     private func publishTargets() {

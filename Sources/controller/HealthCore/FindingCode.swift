@@ -16,6 +16,7 @@ public enum FindingCode: String, CaseIterable, Sendable {
     case nodeDown = "RK020"
     case diskFault = "RK021"
     case diskFull = "RK022"
+    case clocksJumped = "RK009"
     case clockSkew = "RK023"
     case nodeDegraded = "RK024"
     case routerDown = "RK006"

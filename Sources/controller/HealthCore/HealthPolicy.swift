@@ -60,10 +60,4 @@ public enum HealthPolicy {
     public static func isRenewalOverdue(expiresAt: UInt64, now: UInt64) -> Bool {
         expiresAt < now + 10 * 86_400_000
     }
-
-    /// Whether the active controller's own clock is probably wrong, because several, and most, of the daemons disagree
-    /// with it.
-    public static func isOwnClockSuspect(skewed: Int, of daemons: Int) -> Bool {
-        skewed > 1 && 2 * skewed > daemons
-    }
 }

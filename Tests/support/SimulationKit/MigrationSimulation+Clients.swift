@@ -239,7 +239,7 @@ extension MigrationSimulation {
         _ request: MigrationRequest, _ record: MigrationRecord?, _ group: Int
     ) throws(DatabaseError) {
         var version = record?.version
-        let time = ReadTime(floor: groups[group].state.floor, clock: clock(group))
+        let time = ReadTime(group: groups[group].state.time, clock: clock(group))
         let standing = try record?.withStored { record in
             record.map { time.expiry(of: $0.value) }
         }

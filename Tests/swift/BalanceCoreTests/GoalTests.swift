@@ -172,19 +172,6 @@ private struct Bench: GoalSource {
                 == targets.map { .splitAndMove(ShardID(10), at: [], side: .upper, to: $0) })
     }
 
-    @Test func aNodeWhoseClockIsAheadLeadsNoNewGroup() {
-        var bench = Bench(nodes: 3, groups: [[1, 2, 3]])
-        bench.fill(1, with: [(3_000, 0)])
-        let goal = rateGoal(&bench, limit: 2_000)
-        func split(ledBy node: UInt32) -> BalanceStep.Action {
-            let target = BalanceStep.Destination.newGroup(members: [], leader: NodeID(node))
-            return .splitAndMove(ShardID(10), at: [], side: .upper, to: target)
-        }
-        #expect(bench.offers(goal).first == split(ledBy: 2))
-        bench.snapshot.nodes[1].isClockAhead = true
-        #expect(bench.offers(goal).first == split(ledBy: 3))
-    }
-
     @Test func aFewRequestsDoNotDecideBetweenReceivingGroups() {
         var bench = Bench(nodes: 3, groups: [[1, 2, 3], [1, 2, 3], [2, 3, 1]])
         bench.fill(1, with: [(3_000, 0)])

@@ -41,11 +41,16 @@ import Testing
         defer { cluster.shutDown() }
         let journal = try startJournal(database, on: cluster)
         if clocksAreBehind {
-            for node in cluster.nodes { node.process.clock.wallOffset = -3_000_000_000 }
+            // The cluster time follows the jump after 10 s.
+            for node in cluster.nodes { node.process.clock.wallOffset = -10_000_000_000 }
+            try cluster.run(for: .seconds(9))
+            try journal.write(1, on: cluster)
+            try cluster.run(for: .seconds(4))
         }
         try journal.write(4, on: cluster)
         for node in cluster.nodes { node.process.clock.wallOffset = 0 }
-        let step = journal.steps[Journal.window + 1]
+        if clocksAreBehind { try cluster.run(for: .seconds(13)) }
+        let step = journal.steps[journal.steps.count - 3]
         try BackupOperator(cluster).restore(journal.table, at: step.sequencer, as: "_db9")
         #expect(try Journal.read(database: 9, on: cluster) == step.number)
     }
@@ -182,13 +187,13 @@ import Testing
         let cluster = try start()
         defer { cluster.shutDown() }
         let (admin, journal) = (BackupOperator(cluster), try startJournal(database, on: cluster))
+        // The cluster time follows the jump after 20 s.
+        for node in cluster.nodes { node.process.clock.wallOffset = -20_000_000_000 }
+        try cluster.run(for: .seconds(18))
         try cluster.expect("SELECT \(database), FLUSHDB, SET between 1", "OK OK OK")
         try admin.backUp()
-        for controller in cluster.controllers {
-            controller.process.clock.wallOffset = -20_000_000_000
-        }
+        try cluster.run(for: .seconds(5))
         for node in cluster.nodes {
-            node.process.clock.wallOffset = -20_000_000_000
             node.process.stallWorkers(prefix: "backup-send", for: .seconds(3))
         }
         try cluster.expect("SELECT \(database), FLUSHDB", "OK OK")

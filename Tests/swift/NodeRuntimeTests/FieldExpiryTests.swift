@@ -28,7 +28,7 @@ import ValueCore
     private func isThere(_ field: Bytes, clock: UInt64) throws -> Bool {
         var names = ByteWriter()
         names.write(list: [field]) { writer, name in writer.write(name) }
-        let time = ReadTime(floor: fixture.store.state.floor, clock: clock * 1_000_000)
+        let time = ReadTime(group: fixture.store.state.time, clock: clock * 1_000_000)
         return try fixture.with(fixture.bytes(.readRecord, "h", names.bytes)) { operation in
             _ = try fixture.store.locate(operation)
             let names = try operation.fieldNames()

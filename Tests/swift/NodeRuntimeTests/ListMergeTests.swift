@@ -39,7 +39,7 @@ import ValueCore
         return try ListMerge(
             engine: fixture.engine, store: store.id, parts: Array(store.state.shards.elements),
             request: request, withoutValue: withoutValue,
-            time: ReadTime(floor: store.state.floor, clock: clock * 1_000_000),
+            time: ReadTime(group: store.state.time, clock: clock * 1_000_000),
             overlays: overlay.map { [[]: ShardRecords(target: GroupID(1), token: 1, records: $0)] }
                 ?? [:]
         ).run()

@@ -54,7 +54,7 @@ final class PartFixture {
             cluster: ClusterView(nil, diskCount: 1), random: SeededRandom(seed: 1),
             transport: RPCTransport(loop: loop), loop: loop,
             log: Log(program: "test", level: .error, sink: { _ in }).component("node"),
-            metrics: metrics, clockOffset: ClockOffset(), memory: NodeMemory(bytesMax: 1 << 30))
+            metrics: metrics, clock: ClusterClock(), memory: NodeMemory(bytesMax: 1 << 30))
         let (log, recovered) = try ReplicatedLog.open(directory: "\(directory.path)/log")
         disk = try Disk(
             index: 0, path: directory.path,

@@ -102,14 +102,14 @@ import WireProtocol
     @Test func theWritesOfATurnShareOneEntry() throws {
         try put("a", .noOne)
         try put("b", .noOne)
-        let payloads = writes.makePayloads(wallClock: writes.nextWallClock)
+        let payloads = writes.makePayloads(wallClock: writes.beginTurn())
         #expect(payloads.count == 1 && raft.isDirty)
         #expect(try payloads[0].withUnsafeBytes { try CommandBatch($0).count } == 2)
     }
 
     @Test func aLoggedWriteOutlivesTheLeadershipForAWhile() throws {
         try put("a", command)
-        _ = writes.makePayloads(wallClock: writes.nextWallClock)
+        _ = writes.makePayloads(wallClock: writes.beginTurn())
         writes.didLog(1, from: LogPosition(index: LogIndex(2), term: Term(1)))
         writes.refuseUnlogged()
         writes.didLoseLeadership()

@@ -104,7 +104,7 @@ private final class Surveyed {
         while true {
             let (outcome, scans) = try CountPage(
                 CountPage.remaining(shards, from: from), from: from, in: store,
-                time: ReadTime(floor: fixture.at(time), clock: 0), bytesMax: bytesMax
+                time: ReadTime(group: Timestamp(fixture.at(time)), clock: 0), bytesMax: bytesMax
             ).run(fixture.engine)
             for scan in scans {
                 bytesRead += scan.bytesRead
@@ -287,7 +287,8 @@ struct StoreSizesTests {
         let world = try Surveyed()
         try world.write(0..<100, bytes: bytes)
         let page = CountPage(
-            world.shards, from: [], in: world.store, time: ReadTime(floor: .zero, clock: 0))
+            world.shards, from: [], in: world.store,
+            time: ReadTime(group: Timestamp(milliseconds: 0), clock: 0))
         var count: UInt32?
         if case .page(let found) = try page.runIfSmall(world.fixture.engine)?.0 {
             count = found.count
@@ -426,7 +427,7 @@ struct StoreSizesTests {
         let world = try Surveyed()
         try world.write([1], bytes: 1, deadline: 10)
         world.survey()
-        let time = ReadTime(floor: world.fixture.at(5), clock: 11_000_000)
+        let time = ReadTime(group: Timestamp(world.fixture.at(5)), clock: 11_000_000)
         let page = CountPage(world.shards, from: [], in: world.store, time: time)
         guard case .ending(_, let key) = try page.run(world.fixture.engine).0 else {
             Issue.record("the record was counted")

@@ -87,7 +87,7 @@ import Testing
         for _ in 0..<10_000 {
             let merge = ListMerge(
                 engine: reader, store: store, parts: parts, request: request, withoutValue: false,
-                time: ReadTime(floor: .zero, clock: 0))
+                time: ReadTime(group: Timestamp(milliseconds: 0), clock: 0))
             guard case .page(let page) = try merge.run() else { break }
             keys += page.records.map(\.key)
             guard page.hasMore else { return keys }

@@ -165,7 +165,7 @@ struct GroupRelief {
             (level(node, adding: moved), layout.nodes[node].groups.count)
         }
         let best = layout.nodes.indices
-            .filter { layout.nodes[$0].facts.takesReplicas && !layout.nodes[$0].facts.isClockAhead }
+            .filter { layout.nodes[$0].facts.takesReplicas }
             .min { rank($0) < rank($1) }
         if let best, let leader = group.leader,
             level(best, adding: moved + margin) <= level(leader, adding: 0)

@@ -27,8 +27,6 @@ public struct LoadSnapshot: Sendable {
         /// Whether the node can take new replicas. Unlike `mayReceive`, it ignores the waiting times and limits of load
         /// balancing.
         public var takesReplicas = true
-        /// Whether the node's clock is ahead. It then takes replicas, but cannot lead a new group.
-        public var isClockAhead = false
         /// The number of groups that the node will lead once the running leader transfers are done.
         public var leaders = 0
         /// The number of shards that are moving to groups that the node leads.

@@ -76,7 +76,7 @@ public struct HealthMonitor {
         findings += views.securityFindings(canSign: inputs.canSignCertificates)
         findings += inputs.controllerFindings()
         findings += inputs.strayControllers.map { $0.finding(seenBy: name) }
-        findings += inputs.clocks?.findings(controller: name) ?? []
+        findings += inputs.clocks?.findings() ?? []
         findings +=
             DeploymentFindings(
                 machines: controller.machineCount, routers: inputs.connectedRouters,

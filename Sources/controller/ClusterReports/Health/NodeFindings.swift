@@ -94,8 +94,8 @@ extension ClusterViews {
                 text:
                     "record timestamps are up to \(most.count / 1_000_000_000) s ahead of the clocks, in "
                     + "groups \(groups)" + (numbers.count > 8 ? " and more" : ""),
-                advice: "until the clocks catch up, do not rely on record timestamps "
-                    + "or TTLs in these groups")
+                advice:
+                    "until the clocks catch up, restore these groups to a sequencer, not to a time")
         }
         return findings
     }

@@ -31,7 +31,7 @@ extension ClusterEvent.Plain {
     fileprivate var isKeyless: Bool {
         switch self {
         case .nodeDegraded, .nodeHealthy, .nodeRenamed, .nodeUndrained, .spareChanged,
-            .probationStarted, .probationEnded, .clockAhead, .clockCorrected, .replicaLostEntries,
+            .probationStarted, .probationEnded, .replicaLostEntries,
             .replicaCaughtUp, .hintedHandoff, .groupDissolved, .controllerActive, .daemonsChanged,
             .upgradeProgress, .settingIgnored, .quotaChanged, .securityChanged, .certificateIssued:
             true

@@ -34,7 +34,7 @@ public enum ClusterEvent: Hashable, Sendable {
         case operationStarted, operationProposed, operationProgress, operationPaused
         case operationResumed, operationAborting, operationDone, operationCancelled, operationFailed
         case nodeDegraded, nodeHealthy, nodeRenamed, nodeUndrained, spareChanged
-        case probationStarted, probationEnded, clockAhead, clockCorrected
+        case probationStarted, probationEnded
         case replicaLostEntries, replicaCaughtUp, retainedCopy, hintedHandoff, groupDissolved
         case controllerActive, daemonsChanged, upgradeProgress, settingIgnored, quotaChanged
         case securityChanged, certificateIssued, ruleNotice, refused, resolved

@@ -17,12 +17,9 @@ enum LeaderElection {
         var node: NodeID
         /// Whether the candidate has too many unapplied log entries to serve at once, as after a restart.
         var isLagging: Bool
-        /// Whether the wall clock of the candidate's node is too far ahead.
-        var isAhead: Bool
 
         static func isBetter(_ left: Nominee, _ right: Nominee) -> Bool {
             if left.isLagging != right.isLagging { return right.isLagging }
-            if left.isAhead != right.isAhead { return right.isAhead }
             if (left.lastTerm, left.lastIndex) != (right.lastTerm, right.lastIndex) {
                 return (left.lastTerm, left.lastIndex) > (right.lastTerm, right.lastIndex)
             }
@@ -120,8 +117,7 @@ enum LeaderElection {
                     } == true,
                     leaders: cluster.nodes[placement.node]?.expectedLeaders ?? 0,
                     node: placement.node,
-                    isLagging: !wasBehind && (unapplied ?? 0) > cluster.settings.unappliedMax,
-                    isAhead: !wasBehind && cluster.nodes[placement.node]?.isClockAhead == true))
+                    isLagging: !wasBehind && (unapplied ?? 0) > cluster.settings.unappliedMax))
         }
         // No nominee can win without a majority, so do not waste terms.
         guard nominees.count > group.record.placements.count / 2 else { return }

@@ -63,15 +63,15 @@ struct MaintenanceWindows: Sendable {
         close(for: node, OperationRecord.operatorReason, request, &cluster, &outbox)
     }
 
-    /// Ends expired maintenances, and moves leaders off nodes in maintenance or with a clock that
-    /// is ahead. Runs only once a second, because a transfer blocks writes for up to half a second.
+    /// Ends expired maintenances, and moves leaders off nodes in maintenance. Runs only once a second, because a
+    /// transfer blocks writes for up to half a second.
     mutating func tick(_ cluster: inout ClusterRecords, _ outbox: inout Outbox) {
         for node in cluster.nodes.elements {
             if node.maintenanceEnd.map({ cluster.now >= $0 }) ?? false {
                 close(for: node, "the maintenance window expired", nil, &cluster, &outbox)
             } else if node.isInMaintenance, node.wasWiped {
                 close(for: node, "it restarted without its data", nil, &cluster, &outbox)
-            } else if node.isInMaintenance || node.isClockAhead, node.leaders > 0, node.isLive {
+            } else if node.isInMaintenance, node.leaders > 0, node.isLive {
                 transferLeaders(of: node, &cluster, &outbox)
             }
         }
@@ -201,7 +201,7 @@ struct MaintenanceWindows: Sendable {
                     }
                         == true
                 }
-            var best: (rank: (Int, Int, Int), placement: Placement)?
+            var best: (rank: (Int, Int), placement: Placement)?
             for (index, placement) in group.record.placements.enumerated() {
                 guard let to = cluster.nodes[placement.node],
                     to.isFit(disk: placement.disk)
@@ -210,18 +210,16 @@ struct MaintenanceWindows: Sendable {
                     !to.isInMaintenance,
                     let report = group.reports[index], report.role == .follower,
                     report.state == .active, report.lastIndex >= leading.commit,
-                    node.isInMaintenance || !to.isClockAhead, node.hears(placement.replica)
+                    node.hears(placement.replica)
                 else { continue }
-                let rank = (
-                    to.isClockAhead ? 1 : 0, to.probation.isActive ? 1 : 0, to.expectedLeaders
-                )
+                let rank = (to.probation.isActive ? 1 : 0, to.expectedLeaders)
                 if best.map({ rank < $0.rank }) ?? true { best = (rank, placement) }
             }
             guard let best else { continue }
             count += 1
             LeaderElection.transferLeader(
                 of: id, to: best.placement.node,
-                because: node.isInMaintenance ? "it is in maintenance" : "its clock is ahead",
+                because: "it is in maintenance",
                 &cluster, &outbox)
         }
     }

@@ -70,8 +70,6 @@ public struct NodeStatus: Sendable {
     var unsettledAt = Instant.origin
     /// The CPU and stall measurements from the node's latest load report. It is nil below format version 6.
     public internal(set) var vitals: NodeVitals?
-    /// Whether the node's wall clock is too far ahead; see `LivenessMonitor.observeClocks`.
-    var isClockAhead = false
     /// The groups that the node leads whose records have timestamps in the future.
     public internal(set) var datedAhead: [DatedAhead] = []
     /// The node's latest report on its uploads to the data backup, or nil if it has no backup destination.
@@ -104,8 +102,7 @@ public struct NodeStatus: Sendable {
 
     /// Whether the node is healthy enough for rules to move leaders to it.
     public var mayLead: Bool {
-        isLive && hasReported && !isDegraded && !isInMaintenance && !isClockAhead
-            && !probation.isActive
+        isLive && hasReported && !isDegraded && !isInMaintenance && !probation.isActive
     }
 
     /// Whether the node has not connected, fallen silent, become degraded or recovered within `duration`.

@@ -123,7 +123,7 @@ extension ClusterView {
         else { return [] }
         return zip(group.record.placements, group.reports).compactMap { placement, report in
             guard let to = nodes[placement.node], to.isFit(disk: placement.disk), !to.isHeld,
-                !to.isInMaintenance, !to.probation.isActive, !to.isClockAhead || from.isClockAhead,
+                !to.isInMaintenance, !to.probation.isActive,
                 let report, report.role == .follower, report.state == .active,
                 from.hears(placement.replica)
             else { return nil }

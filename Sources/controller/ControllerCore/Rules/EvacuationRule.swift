@@ -115,7 +115,6 @@ struct EvacuationRule: Rule {
         fit.sort { left, right in
             let (one, other) = (left.node, right.node)
             if one.isInMaintenance != other.isInMaintenance { return other.isInMaintenance }
-            if one.isClockAhead != other.isClockAhead { return other.isClockAhead }
             if one.probation.isActive != other.probation.isActive {
                 return other.probation.isActive
             }

@@ -93,13 +93,14 @@ public struct RequestQueue: Sendable {
             payload.write(UInt32(0))
         }
 
-        fileprivate mutating func takePayload(base: Sequencer) -> Bytes {
+        fileprivate mutating func takePayload(base: Sequencer, time: EntryTime?) -> Bytes {
             self.base = base
             payload.patch(UInt32(truncatingIfNeeded: base.time), at: 0)
             payload.patch(UInt32(truncatingIfNeeded: base.time >> 32), at: 4)
             payload.patch(base.counter, at: 8)
             payload.patch(base.node.rawValue, at: 12)
-            payload.patch(UInt32(count), at: 16)
+            payload.patch(UInt32(count) | CommandBatch.flags(for: time), at: 16)
+            if let time { payload.write(time.time.milliseconds) }
             return payload.take()
         }
     }
@@ -387,9 +388,11 @@ public struct RequestQueue: Sendable {
 
     /// Removes and returns the log payload of the batch at `index` in `unlogged`, giving its first operation the
     /// sequencer `base`. Call it only once per batch.
-    public mutating func takePayload(of index: Int, base: Sequencer) -> Bytes {
+    public mutating func takePayload(of index: Int, base: Sequencer, time: EntryTime? = nil)
+        -> Bytes
+    {
         precondition(index >= firstUnlogged)
-        return batches[index].takePayload(base: base)
+        return batches[index].takePayload(base: base, time: time)
     }
 
     /// Records that all `unlogged` batches are in the log, in consecutive entries from `first` on.

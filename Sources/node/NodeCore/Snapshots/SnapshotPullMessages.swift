@@ -59,6 +59,7 @@ public struct SnapshotResponse: Sendable {
         if let state {
             writer.write(state.floor)
             state.encode(into: &writer)
+            if let time = state.loggedTime { writer.write(time.milliseconds) }
         }
         return writer.take()
     }
@@ -71,6 +72,9 @@ public struct SnapshotResponse: Sendable {
                 let floor = try reader.readSequencer()
                 response.state = try GroupState(
                     from: &reader, applied: response.progress.newestView, floor: floor)
+                if !reader.isAtEnd {
+                    response.state?.loggedTime = Timestamp(milliseconds: try reader.readUInt64())
+                }
             }
             return response
         }

@@ -126,10 +126,10 @@ final class ControllerLink {
 
     func sendTelemetry() { telemetry.send(on: client?.connection, after: &telemetryCursor) }
 
-    /// Compares clocks with the controller, if it is the active one.
-    func ping(clockOffset: Int64?) {
+    /// Reports this node's clock offset to the controller, if it is the active one.
+    func ping() {
         guard isRegistered else { return }
-        client?.connection?.ping(clockOffset: clockOffset)
+        client?.connection?.ping()
     }
 
     func send(_ outcomes: [CommandOutcome]) {
@@ -152,13 +152,7 @@ final class ControllerLink {
 
 extension ControllerLink: RPCConnectionDelegate {
     func connectionDidOpen(_ connection: RPCConnection) {
-        let name = connection.peer?.name ?? ""
-        connection.didMeasure = { [unowned self] in
-            guard isRegistered else { return }
-            heardAt = context.now
-            context.clockOffset.record(
-                $0, from: name, now: context.now, wallClock: EventLoop.wallClockNanoseconds())
-        }
+        connection.didMeasure = { [unowned self] _ in if isRegistered { heardAt = context.now } }
         telemetryCursor = TelemetryOutbox.Cursor()
         register(connection)
     }
@@ -189,7 +183,7 @@ extension ControllerLink: RPCConnectionDelegate {
             if let open = client?.connection { watch(open, from: context.cluster.map.revision) }
             sendHeartbeat()
             sendTelemetry()
-            ping(clockOffset: nil)
+            ping()
             // A controller that begins waits for every node, unless it is told that one is gone.
             for peer in context.peers.lost { reportUnreachable(peer) }
         case .controllerRole:

@@ -74,7 +74,7 @@ final class ControllerLinks {
     /// Sends telemetry to all controllers, including standbys, so that the history survives a failover.
     func sendTelemetry() { for link in links { link.sendTelemetry() } }
 
-    func ping(clockOffset: Int64?) { for link in links { link.ping(clockOffset: clockOffset) } }
+    func ping() { for link in links { link.ping() } }
 
     func reportUnreachable(_ peer: NodeID) { for link in links { link.reportUnreachable(peer) } }
 }

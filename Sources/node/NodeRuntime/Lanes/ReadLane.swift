@@ -53,7 +53,7 @@ final class ReadLane {
         init(_ group: Group, _ reader: any QuickReader, clock: UInt64) {
             (store, state, requests) = (group.store.id, group.store.state, group.requests)
             admission = group.admission
-            time = ReadTime(floor: state.floor, clock: clock)
+            time = ReadTime(group: state.time, clock: clock)
             self.reader = reader
         }
     }

@@ -1,3 +1,7 @@
+import KVBase
+import NodeCore
+import RPC
+
 /// Connects the tasks that scan, verify and clean up a node's stores. Each runs in steps that a disk's scheduler
 /// grants, or that are short enough for the event loop.
 final class Maintenance {
@@ -9,9 +13,11 @@ final class Maintenance {
     let scrubs: ScrubScheduler
     let pages: PageSweep
     private let disks: [Disk]
+    private let context: NodeContext
+    private let replicas: any ReplicaLookup
 
     init(_ context: NodeContext, replicas: any ReplicaLookup, disks: [Disk]) {
-        self.disks = disks
+        (self.disks, self.context, self.replicas) = (disks, context, replicas)
         tombstones = TombstoneSweep(replicas: replicas, jobs: context.jobs)
         sizes = SizeScanner(
             context, replicas: replicas, expiries: ExpirySweep(context, replicas: replicas))
@@ -27,5 +33,19 @@ final class Maintenance {
         sizes.tick(disks: disks)
         keySizes.step()
         pages.tick()
+        correctGroupTimes()
+    }
+
+    /// Makes leaders whose group time is ahead log an entry, which corrects it even if the group is idle.
+    private func correctGroupTimes() {
+        guard context.formatVersion >= .loggedTime, let time = context.clock.establishedTime else {
+            return
+        }
+        let clock = Timestamp(milliseconds: time / 1_000_000)
+        for replica in replicas.all where replica.isRaftGroup && replica.mayCopy {
+            if EntryTime.needsCorrection(replica.store.state.time, clock: clock) {
+                replica.logMark(nil)
+            }
+        }
     }
 }

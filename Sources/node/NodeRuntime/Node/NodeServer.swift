@@ -109,7 +109,7 @@ final class NodeServer: LoopService {
             settings: settings, limits: limits,
             cluster: ClusterView(directories.known, diskCount: settings.dataDirectories.count),
             random: random, transport: transport, loop: loop, log: log, metrics: metrics,
-            clockOffset: status.clockOffset,
+            clock: status.clock,
             memory: NodeMemory(
                 memoryBytes: environment.memoryBytes,
                 engineBytes: settings.cacheBytes
@@ -317,7 +317,8 @@ final class NodeServer: LoopService {
         loadReporter.measure(canReport: controllers.canReport)
         // Pings travel beside the data path, one to each peer, however many groups there are.
         context.peers.ping()
-        controllers.ping(clockOffset: context.clockOffset.value(at: now))
+        controllers.ping()
+        context.clock.update()
         services.transfers.closeSilentLinks()
         maintenance.scrubs.tick()
         member.markDisks()

@@ -205,7 +205,7 @@ final class GroupReplica: HandoverReplica, ImportingReplica {
         if writes.holds.hasReleased { admitReleased() }
         if !programs.log.commits.isIdle { programs.log.commits.advance() }
         guard writes.requests.hasUnlogged || programs.hasWaiting else { return }
-        let wallClock = writes.nextWallClock
+        let wallClock = writes.beginTurn()
         if programs.hasWaiting { programs.evaluate(wallClock: wallClock) }
         guard writes.requests.hasUnlogged else { return }
         guard raft.core.canPropose else { return refusePending() }

@@ -203,7 +203,7 @@ final class ListServer {
     private func listTime(for waiter: Waiter) -> ReadTime {
         let clock = context.versionTime
         let arrival = clock - min(clock, waiter.age(at: context.now).count)
-        return ReadTime(floor: store.state.floor, clock: arrival)
+        return ReadTime(group: store.state.time, clock: arrival)
     }
 
     /// Runs `read` on the disk's list thread, and then responds with its page. `view` was taken under the lease, so the

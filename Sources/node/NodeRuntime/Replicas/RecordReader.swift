@@ -44,7 +44,7 @@ final class RecordReader {
     }
 
     /// The time against which the deadlines of records are compared.
-    var readTime: ReadTime { ReadTime(floor: store.state.floor, clock: context.versionTime) }
+    var readTime: ReadTime { ReadTime(group: store.state.time, clock: context.versionTime) }
 
     /// Stops the replica over a damaged record, and returns the error that makes the router try the next leader.
     func stopDamaged() -> DatabaseError {

@@ -1,6 +1,7 @@
 import KVBase
 import Metrics
 import NodeCore
+import RPC
 import ReplicationCore
 import ShardCore
 import ValueCore
@@ -24,6 +25,7 @@ final class WritePipeline {
     @exclusivity(unchecked) var holds = ShardHolds()
     @exclusivity(unchecked) var settledWrites: SettledWrites
     @exclusivity(unchecked) var clock: SequencerClock
+    @exclusivity(unchecked) private(set) var entryClock = EntryClock()
     @exclusivity(unchecked) private(set) var fullAcks = PendingFullAcks()
     /// The time at which a former leader fails its still unresolved logged requests with an unknown outcome.
     private(set) var orphansUntil = Instant.distantFuture
@@ -368,9 +370,23 @@ final class WritePipeline {
 
     // MARK: Proposing
 
-    /// The timestamp for the sequencers of this turn's entries. Each turn gets a later one than the turn before, even
-    /// while the clock is behind, so that a database restored to a timestamp includes no later turn.
-    var nextWallClock: UInt64 { max(context.versionTime, clock.floor.time + 1) }
+    /// Sets the time of this turn's entries and programs, and returns the timestamp for their sequencers. Each turn gets
+    /// a later timestamp than the turn before, even while the clock is behind, so that a database restored to a
+    /// timestamp includes no later turn.
+    func beginTurn() -> UInt64 {
+        let time = context.versionTime
+        // A former leader may have learned of the upgrade before this node.
+        if store.isRaftGroup, context.formatVersion >= .loggedTime || store.state.loggedTime != nil
+        {
+            entryClock.advance(
+                to: Timestamp(milliseconds: time / 1_000_000), group: store.state.time,
+                now: context.now
+            ) { [context] in
+                context.clock.establishedTime != nil
+            }
+        }
+        return max(time, clock.floor.time + 1)
+    }
 
     /// Encodes the turn's batches as entry payloads for the Raft core, and issues their sequencers in log order.
     func makePayloads(wallClock: UInt64) -> [Bytes] {
@@ -385,7 +401,7 @@ final class WritePipeline {
             // An empty batch, from `logMark`, gets a sequencer too.
             let base = clock.issue(max(1, count), wallClock: wallClock)
             raft.invariant(base > store.state.floor, "new sequencers are above all applied ones")
-            payloads.append(requests.takePayload(of: index, base: base))
+            payloads.append(requests.takePayload(of: index, base: base, time: entryClock.current))
             context.metrics.proposedOperations.increment(by: UInt64(count))
             writes += Int(count)
         }
@@ -403,6 +419,7 @@ final class WritePipeline {
 
     func didBecomeLeader() {
         orphansUntil = .distantFuture
+        entryClock.didBecomeLeader(at: context.now)
         clock.observe(store.state.floor)
     }
 

@@ -8,7 +8,7 @@ extension Router {
         from node: NodeID, _ body: UnsafeRawBufferPointer
     ) throws(DatabaseError) {
         tick()
-        let wallClock = host.wallClock
+        let wallClock = host.clusterNanoseconds
         var reader = ByteReader(body)
         while !reader.isAtEnd {
             quorum.receive(

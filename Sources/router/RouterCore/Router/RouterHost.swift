@@ -14,8 +14,8 @@ public protocol RouterHost: AnyObject {
     var now: Instant { get }
     /// The local time, in nanoseconds since 1970.
     var wallClock: UInt64 { get }
-    /// An estimate of the active controller's wall clock, which TTLs refer to.
-    var clusterTime: Timestamp { get }
+    /// The time on which most nodes agree. TTLs and the records of quorum tables refer to it. In nanoseconds since 1970.
+    var clusterNanoseconds: UInt64 { get }
     func schedule(after delay: Nanoseconds, _ body: @escaping () -> Void)
 
     // MARK: Nodes
@@ -73,6 +73,10 @@ public protocol RouterHost: AnyObject {
     func latencies(of operation: OperationClass) -> LatencySummary
     var processIdentity: ProcessIdentity { get }
     var processUsage: ProcessUsage { get }
+}
+
+extension RouterHost {
+    var clusterTime: Timestamp { Timestamp(milliseconds: clusterNanoseconds / 1_000_000) }
 }
 
 /// The byte stream to one client. No method may call the session before it returns.

@@ -2,7 +2,6 @@
 
 import KVBase
 import QuorumCore
-import RPC
 import ShardCore
 import SimulatedHosts
 
@@ -57,12 +56,10 @@ struct Convergence {
         }
     }
 
-    /// Where possible, leaders have correct clocks and groups span zones.
+    /// Where possible, groups span zones.
     var misplacement: String? {
         guard let core = cluster.core else { return Self.noController }
-        return core.groups.elements.lazy.compactMap {
-            clockProblem(of: $0) ?? zoneProblem(of: $0, core)
-        }.first
+        return core.groups.elements.lazy.compactMap { zoneProblem(of: $0, core) }.first
     }
 
     /// No replica stays on a dead node while another node could take it. A group's hint node cannot.
@@ -136,21 +133,6 @@ struct Convergence {
             }
         }
         return nil
-    }
-
-    private func clockProblem(of group: GroupStatus) -> String? {
-        guard group.record.isRaftGroup, let reference = cluster.activeController?.process.clock,
-            let leader = cluster.node(group.leader.node)
-        else { return nil }
-        func offset(_ node: SimulatedNode) -> Int64 {
-            node.process.clock.wallOffset - reference.wallOffset
-        }
-        // The controller's estimate has an error, and its verdict a hysteresis of half the bound.
-        let bound = Int64(ClockOffset.warningBound.count)
-        guard offset(leader) > bound * 11 / 10,
-            hosts(of: group).contains(where: { offset($0) < bound * 4 / 10 })
-        else { return nil }
-        return "\(leader.name) leads group \(group.record.id) with a clock that is ahead"
     }
 
     private func zoneProblem(of group: GroupStatus, _ core: Controller) -> String? {

@@ -64,13 +64,6 @@ struct LeaderTransfer: OperationMachine {
                 "\(name) is in maintenance and cannot lead; end the maintenance first with: "
                     + MaintenanceWindows.endCommand(for: name))
         }
-        // When both are ahead it may be the controller's clock that is wrong.
-        guard !node.isClockAhead || cluster.nodes[leader.node]?.isClockAhead == true else {
-            throw DatabaseError(
-                .refused,
-                "the clock of \(name) is ahead: it may lead only groups that have no other "
-                    + "candidate for leader")
-        }
         guard node.isLive, group.reports[index]?.state == .active else {
             throw DatabaseError(.refused, "the replica of group \(id) on \(name) is not active")
         }

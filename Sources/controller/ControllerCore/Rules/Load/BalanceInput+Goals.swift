@@ -51,7 +51,7 @@ extension BalanceInput: GoalSource {
 
     func spare() -> NodeID? {
         cluster.placer(now: cluster.now).spares.dropLast(Int(cluster.runtime[.sparesReserved]))
-            .first { cluster.nodes[$0]?.isClockAhead != true }
+            .first
     }
 
     func describe(_ subject: TextSubject) -> String {

@@ -94,7 +94,7 @@ struct BalanceInput {
             }
             let leadsBesideFullDisk =
                 status.isDegraded && status.leaders > 0 && cluster.obstacle(on: status) == nil
-                && !status.probation.isActive && !status.isClockAhead
+                && !status.probation.isActive
             node.mayLead =
                 (status.mayLead || leadsBesideFullDisk) && !status.isHeld && node.weight > 0
                 && status.isSettled(for: quiet, now: cluster.now)
@@ -106,7 +106,7 @@ struct BalanceInput {
             if let vitals = status.vitals { node.cpuLimit = Int(vitals.cpuLimit) }
             let isCounted = status.isLive && status.hasReported && !status.isHeld && !status.isSlow
             node.replicaWeight = isCounted ? Int(status.weight) : nil
-            (node.takesReplicas, node.isClockAhead) = (status.isEligible, status.isClockAhead)
+            node.takesReplicas = status.isEligible
             node.leaders =
                 status.leaders + transfers.count { $0.to == id } - transfers.count { $0.from == id }
             node.incomingMoves = receivers.count { $0 == id }

@@ -221,7 +221,7 @@ final class TestHost: RouterHost {
 
     private(set) var now = Instant.origin + .seconds(1)
     var wallClock: UInt64 { (now - Instant.origin).count }
-    var clusterTime: Timestamp { Timestamp(milliseconds: wallClock / 1_000_000) }
+    var clusterNanoseconds: UInt64 { wallClock }
     var controllersSilentSince: Instant?
     let localAddress = SocketAddress(host: "192.0.2.9", port: 6_379)
     let processIdentity = ProcessIdentity(version: "test", processID: 1, runID: "run")
