@@ -101,7 +101,7 @@ final class ControllerServer: LoopService {
         }
         core = CoreDriver(
             name: settings.core.name, loop: loop, backend: backend,
-            address: AdvertisedAddress(settings.ownAddress))
+            address: AdvertisedAddress(settings.ownAddress), clock: metrics.clock)
         election = Election(core: core, settings: settings.core, log: log) { [keyring] in
             NewCluster(
                 formatVersion: settings.metadataRaft.initialFormatVersion, security: keyring.state)
@@ -136,8 +136,7 @@ final class ControllerServer: LoopService {
         maps = MapFeed(core: core, sessions: sessions, didCatchUp: requests.submitHeld)
         metadataCopies = MetadataCopyFeed(core: core, sessions: sessions, log: log)
         quotas = QuotaFeed(core: core, sessions: sessions)
-        clocks = ClockMonitor(
-            core: core, sessions: sessions, peers: peers, offset: metrics.clockOffset)
+        clocks = ClockMonitor(core: core, sessions: sessions, peers: peers)
 
         witness = ControllerWitness(
             directory: settings.dataDirectory, core: core, sessions: sessions,
@@ -428,7 +427,7 @@ final class ControllerServer: LoopService {
         core.sendWallClock()
         metrics.update(
             controller, progress: source.views(of: controller).percents(), now: core.loop.now,
-            wallClock: EventLoop.wallClockNanoseconds())
+            wallClock: core.clock.time)
     }
 
     private func publishTargets() {

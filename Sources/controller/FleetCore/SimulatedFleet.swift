@@ -363,6 +363,7 @@ public struct SimulatedFleet {
             responseCount += 1
         case .operationResponse(_, .failure(let error)): refusal = error
         case .resign(let error): failure = "the controller resigned: \(error)"
+        case .halt(let error): failure = "the controller halted: \(error)"
         case .reject(_, let error): failure = "a node was rejected: \(error)"
         case .publish(let update): model.traffic?.follow(update.changes)
         case .backUp(let id), .verifyBackup(let id), .storeCatalogue(let id), .verifyData(let id):

@@ -665,10 +665,12 @@ extension Driven {
     /// Delivers a heartbeat that echoes the replica's clock, as a leader with a lease does.
     private func prove(_ old: inout Driven, commit: UInt64) {
         old.now = old.now + .milliseconds(50)
-        let stamp = old.replica.stateAge.stamp(old.now)
-        old.receive(
+        func heartbeat(heard: UInt64?) -> Message {
             .heartbeat(
-                term: Term(1), commit: LogIndex(commit), sentAt: old.now, round: 0, heard: stamp))
+                term: Term(1), commit: LogIndex(commit), sentAt: old.now, round: 0, heard: heard)
+        }
+        old.receive(heartbeat(heard: nil))
+        old.receive(heartbeat(heard: old.stamp))
     }
 
     @Test func aRolledBackReplicaAbstainsUntilItHasCaughtUp() {

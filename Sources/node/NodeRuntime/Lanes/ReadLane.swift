@@ -28,6 +28,8 @@ final class ReadLane {
         /// responses end.
         fileprivate var frames: [(received: UInt32, count: Int, end: Int)] = []
 
+        var responseBytes: Int { responses.count }
+
         /// Passes each frame's arrival time, its number of reads and their encoded responses to `body`.
         func forEachFrame(_ body: (UInt32, Int, UnsafeRawBufferPointer) -> Void) {
             responses.bytes.withUnsafeBytes { bytes in
@@ -74,7 +76,7 @@ final class ReadLane {
         init(_ group: Group, _ reader: any QuickReader, clock: UInt64) {
             (store, state, requests) = (group.store.id, group.store.state, group.requests)
             (admission, served) = (group.admission, Served(group: group.store.group))
-            time = ReadTime(floor: state.floor, clock: clock)
+            time = ReadTime(group: state.time, clock: clock)
             self.reader = reader
         }
     }

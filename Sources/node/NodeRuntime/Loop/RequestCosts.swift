@@ -140,17 +140,17 @@ final class RequestCosts {
         if isTimingBatch { batch.add(request, operations: operations, bytes: bytes) }
     }
 
-    /// Charges the reads that the session's `ReadLane` has answered. `timing` is nil if they were not sampled. Call it
-    /// before the lane's responses are passed to the connection.
-    func charge(_ timing: ReadLane.Timing?, in session: RouterSession) {
-        guard let timing else {
+    /// Charges the reads that the session's `ReadLane` has answered. Call it before their responses are passed on.
+    func charge(_ outcome: ReadLane.Outcome, in session: RouterSession) {
+        guard let timing = outcome.timing else {
             _ = session.takePreparation()
             return
         }
         session.reserveCosts()
         charge(
             timing.batch, execution: timing.cpuTime, preparation: session.takePreparation(),
-            sentBytes: session.lane.responses.count, scale: timing.scale, in: session)
+            sentBytes: outcome.groups.reduce(0) { $0 + $1.responseBytes }, scale: timing.scale,
+            in: session)
     }
 
     private func charge(

@@ -460,7 +460,7 @@ final class RequestIntake {
     }
 
     private func finish(_ outcome: ReadLane.Outcome, of session: RouterSession, began: Instant) {
-        if outcome.yield.answered > 0 { costs.charge(outcome.timing, in: session) }
+        if outcome.yield.answered > 0 { costs.charge(outcome, in: session) }
         session.didRunLane(leaving: outcome.yield.left)
         for served in outcome.groups {
             guard let replica = replicas[served.group] else { continue }

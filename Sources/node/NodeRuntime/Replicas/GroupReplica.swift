@@ -210,7 +210,7 @@ final class GroupReplica: HandoverReplica, ImportingReplica {
         if writes.holds.hasReleased { admitReleased() }
         if !programs.log.commits.isIdle { programs.log.commits.advance() }
         guard writes.requests.hasUnlogged || programs.hasWaiting else { return confirmReads() }
-        let wallClock = writes.nextWallClock
+        let wallClock = writes.beginTurn()
         if programs.hasWaiting { programs.evaluate(wallClock: wallClock) }
         confirmReads()
         guard writes.requests.hasUnlogged else { return }
