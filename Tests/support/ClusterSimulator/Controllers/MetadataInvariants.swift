@@ -26,6 +26,9 @@ public final class MetadataInvariants {
 
     public init(recorder: Recorder) { self.recorder = recorder }
 
+    /// The only copy of the metadata was reverted on purpose, so revisions and terms will be used again.
+    func forgetHistory() { (committed, finished, terms, lastTransaction) = ([:], [:], [], nil) }
+
     // MARK: Replicas of the metadata
 
     /// All replicas go through the same changes.

@@ -35,6 +35,8 @@ public final class SimulatedController {
     let daemon: DaemonHost<ControllerServer>
 
     private let logFile: SimulatedLogFile
+    private let directory: String
+    private let isAlone: Bool
     private let options: Options
     private let invariants: MetadataInvariants
     private let recorder: Recorder
@@ -48,6 +50,7 @@ public final class SimulatedController {
         invariants: MetadataInvariants, recorder: Recorder
     ) {
         self.process = process
+        (self.directory, isAlone) = (directory, peers.count == 1)
         self.options = options
         self.invariants = invariants
         self.recorder = recorder
@@ -76,6 +79,9 @@ public final class SimulatedController {
         }
         return process.inspect { server.core.isActive }
     }
+
+    /// It has found that its metadata went back in time.
+    public var isHalted: Bool { server?.core.haltReason != nil }
 
     /// Nil on a standby.
     public var core: Controller? { server?.core.controller }
@@ -124,6 +130,16 @@ public final class SimulatedController {
     public func stop() { daemon.stop() }
 
     public func slowDisk(for duration: Nanoseconds) { device.slow(for: duration) }
+
+    /// Copies what is durable: the files and the log. The result restores it, while the controller is down.
+    public func copyDisk() -> () -> Void {
+        let (log, files) = ((logFile.groups, logFile.mark), DirectoryImage(of: directory))
+        return { [self] in
+            (logFile.groups, logFile.mark) = log
+            files.restore()
+            if isAlone { invariants.forgetHistory() }
+        }
+    }
 
     /// Crashes once, when this controller has committed a matching step of an operation, and before
     /// any command, map update or response that follows from it has left.

@@ -137,6 +137,23 @@ public final class SimulatedCluster {
         return node
     }
 
+    /// Starts a second process under the node's name, at another address, on a copy of its disks. It is not among
+    /// `nodes`, and the invariants that span nodes ignore it.
+    public func startClone(of original: SimulatedNode) -> SimulatedNode {
+        let process = world.addProcess(name: "clone-\(world.processes.count)")
+        let invariants = ReplicaInvariants(recorder: recorder)
+        invariants.isPastLost = true
+        let clone = SimulatedNode(
+            process: process, controllers: controllerAddresses,
+            directory: directory.subdirectory(process.name), disks: original.disks.count,
+            settings: original.host.settings.filter { $0.key != "data" && $0.key != "listen.rpc" },
+            invariants: invariants, recorder: recorder)
+        for (disk, target) in zip(original.disks, clone.disks) { disk.copy()(target) }
+        clone.wasDamaged = true
+        clone.start()
+        return clone
+    }
+
     /// Frees memory, descriptors and files.
     public func shutDown() {
         world.shutDown()
@@ -280,6 +297,16 @@ public final class SimulatedCluster {
 
     public func block(from: any SimulatedDaemon, to: any SimulatedDaemon) {
         world.network.block(from: from.process, to: to.process)
+    }
+
+    /// Blocks both directions between each of `some` and each of `others` that is not among them.
+    public func separate(_ some: [any SimulatedDaemon], from others: [any SimulatedDaemon]) {
+        for other in others where !some.contains(where: { $0 === other }) {
+            for daemon in some {
+                block(from: daemon, to: other)
+                block(from: other, to: daemon)
+            }
+        }
     }
 
     public func healNetwork() { world.network.heal() }

@@ -26,8 +26,8 @@ public final class SimulatedNode {
     private var random: SeededRandom
     /// Of the last incarnation that has ended.
     private var lastView = ClusterView(nil, diskCount: 0)
-    /// Some of its durable data was rolled back or corrupted on purpose.
-    private var wasDamaged = false
+    /// Some of its durable data was rolled back, corrupted or made to contradict its group on purpose.
+    var wasDamaged = false
 
     /// `directory` holds the small files. With `realEngines` RocksDB and LMDB run there too: a crash
     /// then loses everything since the last checkpoint, and a seed need not repeat exactly.
@@ -190,8 +190,11 @@ public final class SimulatedNode {
         server?.replicas[group]?.isRaftGroup == false
     }
 
+    /// Nil on a machine whose clocks have stood still, since its lease may overlap another.
     func leaseHolder(of group: GroupID) -> GroupReplica? {
-        guard let replica = server?.replicas[group], replica.isLeader, !replica.isFailed else {
+        guard let replica = server?.replicas[group], replica.isLeader, !replica.isFailed,
+            !process.clock.wasStopped
+        else {
             return nil
         }
         return replica.core.holdsLease(at: process.inspect { replica.context.now })
@@ -238,7 +241,7 @@ public final class SimulatedNode {
         let (copies, replicas) = (disks.map { $0.copy() }, replicas)
         return { [self] in
             wasDamaged = true
-            for restore in copies { restore() }
+            for (restore, disk) in zip(copies, disks) { restore(disk) }
             for replica in replicas { invariants.forgetPromises(of: replica.id, in: replica.group) }
         }
     }

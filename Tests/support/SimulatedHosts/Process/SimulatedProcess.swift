@@ -85,9 +85,20 @@ public final class SimulatedProcess {
     /// SIGSTOP. Its clocks go on, and its kernel still accepts connections and buffers bytes.
     public func pause() { current?.scheduler.isPaused = true }
 
-    public func resume() { current?.scheduler.isPaused = false }
+    /// Pauses it together with its clocks, as a hypervisor can, so that it cannot tell that time has passed.
+    public func pauseWithClocks() {
+        guard isRunning else { return }
+        pause()
+        clock.stop()
+    }
+
+    public func resume() {
+        clock.resume()
+        current?.scheduler.isPaused = false
+    }
 
     private func exit(_ exit: Exit) {
+        clock.resume()
         current?.loop.close()
         for handler in exchange(&exitHandlers, with: []) { handler(exit) }
         current?.scheduler.kill {}

@@ -32,14 +32,14 @@ final class TestCluster {
     /// cluster ID.
     init(
         engine: EngineKind? = nil, nodes: Int = 3, spares: Int = 1, routers: Int = 1,
-        groups: Int = 2, disks: Int = 1,
+        groups: Int = 2, disks: Int = 1, controllers: Int = 1,
         hasController: Bool = true, hasBackup: Bool = false, hasHandovers: Bool = false,
         nodeSettings: [String: String] = [:], site: UInt64 = 0
     ) throws {
         let directory = ScratchDirectory()
         var configuration = ClusterConfiguration(
             seed: Self.seed &+ site, nodes: nodes, spares: spares,
-            controllers: hasController ? 1 : 0,
+            controllers: hasController ? controllers : 0,
             routers: routers,
             disksPerNode: disks, realEngines: engine != nil, nodeSettings: nodeSettings,
             controllerSettings: [

@@ -94,7 +94,9 @@ public final class ReplicaInvariants {
                 return
             }
             for node in registered {
-                guard let rival = node()?.leaseHolder(of: replica.group), rival !== replica else {
+                guard let rival = node()?.leaseHolder(of: replica.group), rival !== replica,
+                    nodes.contains(where: { $0.leaseHolder(of: replica.group) === replica })
+                else {
                     continue
                 }
                 throw Violation(description: "\(rival.name) also holds a read lease")

@@ -15,9 +15,9 @@ struct DirectoryImage {
         entries = names.sorted().map { ($0, FileManager.default.contents(atPath: "\(path)/\($0)")) }
     }
 
-    /// Replaces the directory. Traps on an error, which is one of the test machine.
-    func restore() {
-        let files = FileManager.default
+    /// Replaces the directory, or the `other` one. Traps on an error, which is one of the test machine.
+    func restore(at other: String? = nil) {
+        let (files, path) = (FileManager.default, other ?? path)
         try? files.removeItem(atPath: path)
         for (name, contents) in [("", nil)] + entries {
             if let contents {

@@ -120,14 +120,15 @@ public final class SimulatedDisk: @unchecked Sendable {
         }
     }
 
-    /// The same for the whole disk.
-    func copy() -> () -> Void {
+    /// The same for the whole disk. The result writes the copy to this disk or another one.
+    func copy() -> (SimulatedDisk) -> Void {
         let (contents, files) = (
             (logFile.groups, logFile.mark, lsm.records, btree.records), DirectoryImage(of: path)
         )
-        return { [self] in
-            (logFile.groups, logFile.mark, lsm.records, btree.records) = contents
-            files.restore()
+        return { disk in
+            (disk.logFile.groups, disk.logFile.mark, disk.lsm.records, disk.btree.records) =
+                contents
+            files.restore(at: disk.path)
         }
     }
 
