@@ -12,6 +12,7 @@ struct ClusterRuns {
     private var canary: ClusterCanary?
     private var revives = false
     private var handsOver = false
+    private var isFaulty = false
     private var publishes = false
     private var restores = false
     private var isVerbose = false
@@ -48,6 +49,7 @@ struct ClusterRuns {
             case "--revive": revives = true
             case "--backups": restores = true
             case "--handovers": handsOver = true
+            case "--faulty": isFaulty = true
             case "--pubsub": publishes = true
             case "--verbose": isVerbose = true
             case "--whole": shrinks = false
@@ -81,7 +83,8 @@ struct ClusterRuns {
             if let budget, cpuSecondsOfRuns >= Double(budget) { break }
             var options = ClusterOptions(
                 seed: seed, seconds: seconds, kinds: kinds, disturbancesMax: disturbancesMax,
-                canary: canary, revives: revives, restores: restores, handsOver: handsOver)
+                canary: canary, revives: revives, restores: restores, handsOver: handsOver,
+                isFaulty: isFaulty)
             options.publishes = publishes
             let report =
                 isVerbose && count == 1

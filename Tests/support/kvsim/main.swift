@@ -9,7 +9,7 @@ let usage = """
            kvsim moves [--seeds N] [--seed S]
            kvsim cluster [--seeds N] [--seed S] [--seconds T] [--only KINDS] [--disturbances N]
                          [--canary NAME] [--revive | --backups] [--handovers] [--pubsub]
-                         [--verbose] [--whole] [--budget T]
+                         [--faulty] [--verbose] [--whole] [--budget T]
                          [--keep-going]
            kvsim quorum [--seeds N] [--seed S] [--seconds T] [--canary NAME]
            kvsim scoreboard [--only NAMES] [--nodes SIZES] [--seeds N] [--seed S] [--trace]
@@ -47,6 +47,7 @@ let usage = """
       --revive          every run ends with quorum loss and an unsafe quorum recovery (default: random)
       --backups         every run has a data backup, and ends with restores from it
       --handovers       the groups share their disks, so that moves need not copy, and faults aim at those moves
+      --faulty          one machine is also reverted, paused or cloned, or has wrong clocks or records
       --pubsub          clients also publish and subscribe at every router
       --verbose         one line per seed; for a single seed, also its trace and logs on standard error
       --whole           do not shrink a failing run

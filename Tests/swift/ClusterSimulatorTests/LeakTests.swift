@@ -18,7 +18,7 @@ import Threads
     @Test(arguments: [1, 4] as [UInt64]) func aRunFreesItsDaemonsAndItsWorld(seed: UInt64) {
         var seen: [String: Incarnation] = [:]
         _ = SeededRun.run(
-            ClusterOptions(seed: seed, seconds: 3, kinds: Disturbance.allCases, revives: true)
+            ClusterOptions(seed: seed, seconds: 3, kinds: Disturbance.ordinary, revives: true)
         ) { _ in
             guard let process = Host.virtual as? SimulatedProcess, process.isRunning else { return }
             seen["\(process.name)/\(process.incarnation)"] = Incarnation(

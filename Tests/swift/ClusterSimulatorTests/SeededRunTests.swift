@@ -35,7 +35,7 @@ import Testing
     }
 
     @Test func invariantsHoldUnderDisturbances() {
-        var expected = Disturbance.allCases.map { "\($0.isWork ? "work" : "fault").\($0)" }
+        var expected = Disturbance.ordinary.map { "\($0.isWork ? "work" : "fault").\($0)" }
         expected += Trial.allCases.map { "trial.\($0)" }
         expected += ["split", "merge", "move", "transfer", "replaceReplica", "drain"].map {
             "operation.\($0)"
@@ -47,11 +47,17 @@ import Testing
         expected += ["snapshots", "importSteps", "laneReads", "expiredRecords"].map { "node.\($0)" }
         expected += ["clock.jump", "controller.fencedTransaction", "ending.pausedWork"]
         let coverage = cover(expected) {
-            ClusterOptions(seed: $0, seconds: 6, kinds: $0 % 3 == 1 ? Disturbance.allCases : nil)
+            ClusterOptions(seed: $0, seconds: 6, kinds: $0 % 3 == 1 ? Disturbance.ordinary : nil)
         }
         #expect(coverage["client.reads"] > 5_000 && coverage["client.writes"] > 5_000)
         #expect(coverage.total(of: "operation") > 100)
         #expect(coverage["client.undecidedHistories"] <= 2)
+    }
+
+    @Test func invariantsHoldWithAFaultyMachine() {
+        cover(Disturbance.machineFaults.map { "fault.\($0)" } + ["damage.verifications"]) {
+            ClusterOptions(seed: $0, seconds: 6, isFaulty: true)
+        }
     }
 
     /// Repair must take the node from the drain's stuck copy, and the drain must not get it back.
@@ -137,7 +143,7 @@ import Testing
                 rule: isEnough ? .history : .progress, text: "", time: 0)
             return report
         }
-        let smallest = run(ClusterOptions(seed: 9, kinds: Disturbance.allCases)).shrunk(run: run)
+        let smallest = run(ClusterOptions(seed: 9, kinds: Disturbance.ordinary)).shrunk(run: run)
         #expect(
             smallest.options.command
                 == "kvsim cluster --seed 9 --seconds 5 --only move --disturbances 7")

@@ -33,8 +33,8 @@ public final class SimulatedController {
     /// Holds the log. Snapshots and the identity are files, which are replaced atomically.
     public let device: SimulatedDevice
     let daemon: DaemonHost<ControllerServer>
+    let logFile: SimulatedLogFile
 
-    private let logFile: SimulatedLogFile
     private let directory: String
     private let isAlone: Bool
     private let options: Options

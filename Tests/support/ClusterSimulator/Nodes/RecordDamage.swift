@@ -1,4 +1,4 @@
-// Removes single records behind the back of the commands, as a bug or an incomplete restore would.
+// Removes or changes single records behind the back of the commands, as a bug or an incomplete restore would.
 
 import KVBase
 import NodeCore
@@ -19,6 +19,30 @@ extension SimulatedNode {
             }
             try replica.store.engine.apply(batch)
         }
+    }
+
+    /// The stored values of the shard by routed key, or nil if this node has no replica that can be read.
+    func records(of shard: Shard) -> [Bytes: Bytes]? {
+        guard let replica = server?.replicas[shard.group], !replica.isFailed else { return nil }
+        var records: [Bytes: Bytes] = [:]
+        let range = StorageLayout.range(replica.store.id, shard.table, shard.range)
+        let scanned: Void? = process.inspect {
+            try? replica.store.engine.scan(range) { key, value in
+                records[Bytes(key[StorageLayout.keyPrefixByteCount...])] = Bytes(value)
+                return true
+            }
+        }
+        return scanned == nil ? nil : records
+    }
+
+    /// Replaces a stored value in the engine of this node only.
+    func overwrite(_ routedKey: Bytes, of shard: Shard, with value: Bytes) {
+        guard let store = server?.replicas[shard.group]?.store else { return }
+        var batch = EngineBatch()
+        StorageLayout.key(store.id, shard.table, routedKey).withUnsafeBytes { key in
+            value.withUnsafeBytes { batch.put(key: key, value: $0) }
+        }
+        process.perform { try? store.engine.apply(batch) }
     }
 
     /// Logs the deletion of that page of every collection in the table's shards that this node leads. All replicas and

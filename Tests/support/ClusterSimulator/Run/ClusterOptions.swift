@@ -30,18 +30,24 @@ public struct ClusterOptions: Codable, Sendable {
     public var publishes = false
     /// The groups start on the same disks, so that most moves are handovers, and faults aim at them.
     public let handsOver: Bool
+    /// The run has a `FaultyMachine`. Naming one of its faults in `kinds` implies this.
+    public let isFaulty: Bool
 
     /// Without `kinds`, the seed selects them.
     public init(
         seed: UInt64, seconds: UInt64 = 20, kinds: [Disturbance]? = nil,
         disturbancesMax: Int = .max, canary: ClusterCanary? = nil, revives: Bool = false,
-        restores: Bool = false, handsOver: Bool = false
+        restores: Bool = false, handsOver: Bool = false, isFaulty: Bool = false
     ) {
         self.seed = seed
         self.seconds = seconds
         self.kinds =
             kinds
-            ?? RunPlan(seed: seed, revives: revives, restores: restores, handsOver: handsOver).kinds
+            ?? RunPlan(
+                seed: seed, revives: revives, restores: restores, handsOver: handsOver,
+                isFaulty: isFaulty
+            ).kinds
+        self.isFaulty = isFaulty || self.kinds.contains(where: \.isMachineFault)
         self.disturbancesMax = disturbancesMax
         self.canary = canary
         self.revives = revives
@@ -59,6 +65,7 @@ public struct ClusterOptions: Codable, Sendable {
         if restores { command += " --backups" }
         if publishes { command += " --pubsub" }
         if handsOver { command += " --handovers" }
+        if isFaulty { command += " --faulty" }
         return command
     }
 }

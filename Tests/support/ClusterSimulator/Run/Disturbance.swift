@@ -35,8 +35,33 @@ public enum Disturbance: String, Codable, Sendable, CaseIterable {
     case drain
     /// An operation is paused until the faults end.
     case pause
+    /// The faulty machine's node or controller restarts from an old copy of its disks.
+    case revertNode
+    case revertController
+    /// A follower's record has its former value, or that of another record.
+    case lostWrite
+    case flippedBit
+    /// The faulty machine's wall clocks are wrong by up to weeks.
+    case clockStep
+    /// The faulty machine stands still with all its clocks.
+    case pauseMachine
+    /// A second process runs on a copy of the faulty machine's node.
+    case cloneNode
 
+    /// What any run may draw.
+    static let ordinary = allCases.filter { !$0.isMachineFault }
+    static let machineFaults = allCases.filter(\.isMachineFault)
     static let work = allCases.filter(\.isWork)
+
+    /// Whether only a `FaultyMachine` has this fault.
+    var isMachineFault: Bool {
+        switch self {
+        case .revertNode, .revertController, .lostWrite, .flippedBit, .clockStep, .pauseMachine,
+            .cloneNode:
+            true
+        default: false
+        }
+    }
 
     /// Whether this is an operator's request.
     var isWork: Bool {

@@ -78,6 +78,9 @@ final class FaultInjector {
             return "group \(replica.group) on \(host.name)"
         case .split, .move, .merge, .replace, .transfer, .cancel, .drain, .pause:
             preconditionFailure("\(kind) is a request, not a fault")
+        case .revertNode, .revertController, .lostWrite, .flippedBit, .clockStep, .pauseMachine,
+            .cloneNode:
+            preconditionFailure("only the faulty machine has \(kind)")
         }
     }
 

@@ -27,10 +27,13 @@ struct RunPlan {
     let trial: Trial?
     let ending: Ending
 
-    init(seed: UInt64, revives: Bool, restores: Bool = false, handsOver: Bool = false) {
+    init(
+        seed: UInt64, revives: Bool, restores: Bool = false, handsOver: Bool = false,
+        isFaulty: Bool = false
+    ) {
         var random = SeededRandom(seed: SeededRandom.mix(seed &+ 0xC1))
         // The kind of run and the trial rotate, so that a few consecutive seeds have them all.
-        isFaultFree = seed % 3 == 0 && !revives
+        isFaultFree = seed % 3 == 0 && !revives && !isFaulty
         let turn = Int(seed % UInt64(Trial.allCases.count + 1))
         trial = isFaultFree || revives || restores ? nil : Trial.allCases.dropFirst(turn).first
         let moves: [Disturbance] = handsOver ? [.split, .move, .merge] : []
@@ -44,9 +47,14 @@ struct RunPlan {
             intervalMillisMax = random.pick([10, 30])
         } else {
             // Only a crash of all replicas makes the backup depend on what is on their disks.
-            kinds = Disturbance.allCases.filter {
+            let drawn = Disturbance.ordinary.filter {
                 random.coin() || restores && $0 == .killAllNodes || moves.contains($0)
             }
+            // Damage elsewhere would make a second machine faulty.
+            kinds =
+                isFaulty
+                ? drawn.filter { $0 != .putBack && $0 != .damage }
+                    + Disturbance.machineFaults.filter { _ in random.coin() } : drawn
             intervalMillisMax = random.pick(handsOver ? [100, 200] : [200, 600, 600])
         }
         pauseMillisMax = random.pick([600, 2_000, 6_000])
@@ -64,9 +72,10 @@ struct RunPlan {
             cluster.disksPerNode = 1
             if seed % 4 != 0 { cluster.controllerOptions.initialFormat = .highest }
         }
+        if isFaulty { cluster.controllerOptions.initialFormat = .highest }
         self.cluster = cluster
         environment = Environment(
-            isFaultFree: isFaultFree, allowsClockJumps: !revives && !restores, &random)
+            isFaultFree: isFaultFree, allowsClockJumps: !revives && !restores && !isFaulty, &random)
         let isCurrent = cluster.controllerOptions.initialFormat == .highest
         upgrades = !isCurrent && (random.chance(2, in: 3) || revives)
         if isFaultFree || restores {

@@ -16,6 +16,7 @@ public final class SeededRun {
     private var random: SeededRandom
     private var disturbances = 0
     private var backupCheck: BackupCheck?
+    private var faultyMachine: FaultyMachine?
     private var pubSub: PubSubClients?
     private var dueInterruption: (kind: Disturbance, details: SeededRandom)?
 
@@ -28,7 +29,7 @@ public final class SeededRun {
     ) -> ClusterReport {
         let plan = RunPlan(
             seed: options.seed, revives: options.revives, restores: options.restores,
-            handsOver: options.handsOver)
+            handsOver: options.handsOver, isFaulty: options.isFaulty)
         let run = SeededRun(
             options, plan, SimulatedCluster(plan.cluster, in: directory, trace: trace))
         do {
@@ -62,6 +63,11 @@ public final class SeededRun {
         try disturb()
         backupCheck?.stopWriting()
         try settle()
+        if let faultyMachine {
+            recorder.record("phase: repair of silent damage")
+            try faultyMachine.records.expectRepair(operators)
+            try settle()
+        }
         if let pubSub {
             pubSub.stopPublishing()
             try cluster.waitUntilResolved(timeout: SimulatedCluster.settleTimeout) {
@@ -72,7 +78,7 @@ public final class SeededRun {
         if let backupCheck {
             recorder.record("phase: restores")
             let losesChanges = options.kinds.contains {
-                [.fullDisk, .putBack, .damage].contains($0)
+                [.fullDisk, .putBack, .damage, .revertNode].contains($0)
             }
             try backupCheck.verify(allowsGaps: losesChanges, &random)
         }
@@ -143,6 +149,9 @@ public final class SeededRun {
             backupCheck = try BackupCheck(cluster, clockSkewMax: plan.environment.wallSkewMax)
         }
         try cluster.waitUntilSettled()
+        if options.isFaulty {
+            faultyMachine = try FaultyMachine(cluster, workload, seed: options.seed)
+        }
         for disk in cluster.nodes.flatMap(\.disks) {
             disk.device.ignoresSyncs = options.canary == .lyingDisk
         }
@@ -176,8 +185,15 @@ public final class SeededRun {
             backupCheck?.copyBackupIfItHasNewPages()
             // About every 5 s. Paused operations and drained nodes would block most further requests.
             if schedule.chance(interval, in: 5_000), plan.isFaultFree { operators.resumeAll() }
+            if var due = faultyMachine?.draw(after: interval), options.kinds.contains(due.kind),
+                disturbances < options.disturbancesMax
+            {
+                disturbances += 1
+                workload.burst()
+                disturb(due.kind, with: faults, &due.details)
+            }
             // Drawn even if disabled, so that shrinking leaves the other disturbances unchanged.
-            let kind = schedule.pick(Disturbance.allCases)
+            let kind = schedule.pick(Disturbance.ordinary)
             var details = schedule.fork()
             guard options.kinds.contains(kind), disturbances < options.disturbancesMax else {
                 continue
@@ -190,6 +206,7 @@ public final class SeededRun {
         restoreEnvironment()
         // A low rate keeps copies open during the disturbances, but would make repairs take minutes.
         for node in cluster.nodes { node.host.reload(["copy.rate": "1GiB"]) }
+        faultyMachine?.heal()
         try faults.heal()
     }
 
@@ -208,7 +225,9 @@ public final class SeededRun {
     ) {
         if kind.isWork {
             if operators.request(kind, &details) { recorder.count("work.\(kind)") }
-        } else if let target = faults.inject(kind, &details) {
+        } else if let target = kind.isMachineFault
+            ? faultyMachine?.inject(kind, &details) : faults.inject(kind, &details)
+        {
             recorder.count("fault.\(kind)")
             recorder.record("\(kind): \(target)")
         }

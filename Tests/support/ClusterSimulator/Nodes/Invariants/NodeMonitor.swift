@@ -62,6 +62,7 @@ final class NodeMonitor: NodeObserver {
         if replica.core.progress.contains(where: {
             $0.state == .snapshot && replica.core.membership.isVoter($0.member.replica)
         }) {
+            invariants.groupsWithVoterSnapshots.insert(replica.group)
             invariants.didSeeVoterSnapshot?(!replica.writes.fullAcks.isEmpty)
         }
         // Equivalent to a loss in the network, which cannot tell the replicas of one connection apart.

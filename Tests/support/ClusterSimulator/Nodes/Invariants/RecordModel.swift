@@ -14,10 +14,10 @@ struct RecordModel {
     /// Both by storage key without the store. Deleted keys keep their sequencer.
     private var records = SortedMap()
     private var sequencers: [Bytes: Sequencer] = [:]
-    /// Their records come from a backup, not from writes.
-    private var restoredTables: Set<TableID> = []
+    /// Their records come from a backup or from damage, not only from writes.
+    private var ignoredTables: Set<TableID> = []
 
-    mutating func didRestore(_ table: TableID) { restoredTables.insert(table) }
+    mutating func ignore(_ table: TableID) { ignoredTables.insert(table) }
 
     /// Takes the writes of the store's last batch. `known`: the group's newest state before it.
     /// `overlaps`: another replica has already applied the start of the batch.
@@ -70,7 +70,7 @@ struct RecordModel {
     func compare(with store: ReplicaStore) throws(Violation) -> Int {
         var count = 0
         for owned in store.state.shards.elements
-        where owned.isWritable && !restoredTables.contains(owned.shard.table) {
+        where owned.isWritable && !ignoredTables.contains(owned.shard.table) {
             var complete = owned.shard
             if case .importing(_, _, let cursor?) = owned.phase { complete.range.end = cursor }
             count += try compare(complete, with: store)

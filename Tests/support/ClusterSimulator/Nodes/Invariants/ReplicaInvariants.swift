@@ -23,6 +23,7 @@ public final class ReplicaInvariants {
     /// Called when a replica has applied a fence, a takeover or a release.
     var didApplyHandoverStep: (() -> Void)?
     var canary: ClusterCanary?
+    var groupsWithVoterSnapshots: Set<GroupID> = []
 
     private let recorder: Recorder
     private var registered: [() -> SimulatedNode?] = []
@@ -70,6 +71,9 @@ public final class ReplicaInvariants {
     func forgetPromises(of replica: ReplicaID, in group: GroupID) {
         groups[group]?.promisedTerms[replica] = nil
     }
+
+    /// The table's records will be damaged on purpose.
+    func stopComparing(_ table: TableID) { model.ignore(table) }
 
     // MARK: Replicas
 
@@ -151,7 +155,7 @@ public final class ReplicaInvariants {
         for applied in store.changes.commands {
             switch applied.command {
             case .dropShard(let shard): ownership.didDrop(shard.table)
-            case .shard(.restore(let shard, _, _)): model.didRestore(shard.table)
+            case .shard(.restore(let shard, _, _)): model.ignore(shard.table)
             case .ingested: recorder.count("node.importSteps")
             default: break
             }

@@ -25,9 +25,9 @@ public final class SimulatedDisk: @unchecked Sendable {
     /// engines write only what a checkpoint was asked to.
     var keepsUnrequestedBatches = true
 
+    let logFile: SimulatedLogFile
     private let index: Int
     private let usesRealEngines: Bool
-    private let logFile: SimulatedLogFile
     private let lsm: SimulatedStore
     private let btree: SimulatedStore
     private var opened: (log: SimulatedLog, lsm: any StorageEngine, btree: any StorageEngine)?

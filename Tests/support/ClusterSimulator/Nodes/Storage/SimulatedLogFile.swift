@@ -50,6 +50,9 @@ final class SimulatedLogFile {
 
     func write(_ batch: [Record]) { unsynced += batch }
 
+    /// Advances the mark even if the log's groups are idle.
+    func writeEmptyBatch() { mark.count += 1 }
+
     func sync() {
         if !device.ignoresSyncs || unsynced.count > Self.cachedRecordsMax { flush() }
     }
