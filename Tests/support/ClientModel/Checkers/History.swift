@@ -43,6 +43,8 @@ final class History {
     private static let commitDelayMax = Nanoseconds.milliseconds(250)
 
     var faults = FaultTimeline()
+    /// How long a node's clocks have stood still. It reports ages that are too low by as much.
+    var stoppedTime = Nanoseconds.zero
     private var families: [Record] = []
 
     /// Returns the number of the new family.
@@ -98,7 +100,7 @@ final class History {
             guard let age = observed?[2]?.number, (0...bound).contains(age) else {
                 throw exchange.violation("the age is not within the bound")
             }
-            operation.start = exchange.start.earlier(by: .milliseconds(UInt64(age)))
+            operation.start = exchange.start.earlier(by: .milliseconds(UInt64(age)) + stoppedTime)
             operation.isDetached = true
         }
         if operation.isOptional { families[family].uncertainWrites += 1 }

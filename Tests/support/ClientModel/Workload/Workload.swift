@@ -101,6 +101,11 @@ public final class Workload {
     }
 
     /// Whether the tables exist.
+    /// Call before a node's clocks stand still for `duration`.
+    public func allowForStoppedClocks(_ duration: Nanoseconds) {
+        history.stoppedTime = history.stoppedTime + duration
+    }
+
     public var isReady: Bool { missingTables == 0 }
     public var isIdle: Bool { queue.isEmpty && !clients.contains(where: \.isBusy) }
     /// A client with fewer than five successful commands since `resetProgress`.
