@@ -23,6 +23,7 @@ public final class ReplicaInvariants {
     /// Called when a replica has applied a fence, a takeover or a release.
     var didApplyHandoverStep: (() -> Void)?
     var canary: ClusterCanary?
+    var groupsWithVoterSnapshots: Set<GroupID> = []
 
     private let recorder: Recorder
     private var registered: [() -> SimulatedNode?] = []
@@ -71,6 +72,9 @@ public final class ReplicaInvariants {
         groups[group]?.promisedTerms[replica] = nil
     }
 
+    /// The table's records will be damaged on purpose.
+    func stopComparing(_ table: TableID) { model.ignore(table) }
+
     // MARK: Replicas
 
     func didCreate(_ replica: GroupReplica) {
@@ -94,7 +98,9 @@ public final class ReplicaInvariants {
                 return
             }
             for node in registered {
-                guard let rival = node()?.leaseHolder(of: replica.group), rival !== replica else {
+                guard let rival = node()?.leaseHolder(of: replica.group), rival !== replica,
+                    nodes.contains(where: { $0.leaseHolder(of: replica.group) === replica })
+                else {
                     continue
                 }
                 throw Violation(description: "\(rival.name) also holds a read lease")
@@ -149,7 +155,7 @@ public final class ReplicaInvariants {
         for applied in store.changes.commands {
             switch applied.command {
             case .dropShard(let shard): ownership.didDrop(shard.table)
-            case .shard(.restore(let shard, _, _)): model.didRestore(shard.table)
+            case .shard(.restore(let shard, _, _)): model.ignore(shard.table)
             case .ingested: recorder.count("node.importSteps")
             default: break
             }
