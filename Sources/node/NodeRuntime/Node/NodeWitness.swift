@@ -20,6 +20,7 @@ final class NodeWitness {
     private let file: WitnessFile
     /// The replicas that this process has found on its disks, until a controller admits it.
     private var unwitnessed: Set<ReplicaID> = []
+    private var isAdmitted = false
     /// The own logs as they were last sent to all peers, and to all controllers.
     private var sent:
         (peers: [WitnessStatement.Sighting], controllers: [WitnessStatement.Sighting]) =
@@ -62,6 +63,7 @@ final class NodeWitness {
     /// Lets the recovered replicas take part in elections. The controllers' statements precede an admission, and a
     /// peer's precedes its other messages.
     func didRegister() {
+        isAdmitted = true
         guard !exchange(&unwitnessed, with: []).isEmpty else { return }
         for replica in replicas.elements { replica.step(.witnessed) }
     }
@@ -72,8 +74,16 @@ final class NodeWitness {
     // MARK: Statements
 
     func statement(to peer: Witness.Peer) -> WitnessStatement {
+        var statement = file.witness.statement(to: peer, metadata: metadata)
+        statement.own = reportedLogs()
+        return statement
+    }
+
+    /// Returns the own logs, or none until a controller has admitted this process. It may be a clone, whose progress
+    /// would make the original seem rolled back.
+    private func reportedLogs() -> [WitnessStatement.Sighting] {
         observeLogs()
-        return file.witness.statement(to: peer, metadata: metadata)
+        return isAdmitted ? file.witness.own : []
     }
 
     func sendStatement(to node: NodeID) {
@@ -84,15 +94,15 @@ final class NodeWitness {
 
     /// Sends a statement to all peers if a log has advanced since they got the last one.
     func updatePeers() {
-        observeLogs()
-        guard exchange(&sent.peers, with: file.witness.own) != file.witness.own else { return }
+        let logs = reportedLogs()
+        guard exchange(&sent.peers, with: logs) != logs else { return }
         for node in context.cluster.nodes { sendStatement(to: node.id) }
     }
 
     /// Returns whether a log has advanced since the last call, so that the controllers need a statement.
     func takeNewsForControllers() -> Bool {
-        observeLogs()
-        return exchange(&sent.controllers, with: file.witness.own) != file.witness.own
+        let logs = reportedLogs()
+        return exchange(&sent.controllers, with: logs) != logs
     }
 
     func receive(_ statement: WitnessStatement, from sender: Hello) {
