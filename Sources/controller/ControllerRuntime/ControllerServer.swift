@@ -323,7 +323,9 @@ final class ControllerServer: LoopService {
             metrics.isOutdated.set(1)
             election.halt(error)
         case .admit(let connection, let admission):
-            sessions[connection]?.connection.send(.registered) { admission.encode(into: &$0) }
+            guard let session = sessions[connection] else { return }
+            session.connection.send(.registered) { admission.encode(into: &$0) }
+            witness.sendStatement(to: session)
         case .reject(let connection, let error): sessions[connection]?.connection.close(error)
         case .send(let connection, let commands):
             for piece in commands.pieces() {

@@ -308,7 +308,7 @@ public struct Hello: Hashable, Sendable {
     /// The sender as a witness of other daemons' disks. Nil for other roles, and for a release without witnesses.
     public var witness: Witness.Peer? {
         guard formatVersions.highest >= FormatVersion.witnesses.rawValue else { return nil }
-        return role == .node ? .node(node) : role == .controller ? .controller(node) : nil
+        return role == .node ? .node(name) : role == .controller ? .controller(name) : nil
     }
 
     public func append(to writer: inout ByteWriter) {

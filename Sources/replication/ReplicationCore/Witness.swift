@@ -5,9 +5,10 @@ import KVBase
 /// No disk can reveal its own rollback. Daemons therefore tell each other how far their logs have come, store what they
 /// hear, and repeat it on each new connection. A daemon that hears more than it has knows that it was rolled back.
 public struct Witness: Sendable {
+    /// A daemon, by its name: on its first connections it has no ID yet.
     public enum Peer: Hashable, Comparable, Sendable {
-        case node(NodeID)
-        case controller(NodeID)
+        case node(String)
+        case controller(String)
     }
 
     /// What a restart must not forget about one of this daemon's replicas.
@@ -120,12 +121,12 @@ extension Witness.Memory: ByteCodable {
     public func encode(into writer: inout ByteWriter) {
         writer.write(list: peers.sorted { $0.key < $1.key }) { writer, peer in
             switch peer.key {
-            case .node(let id):
+            case .node(let name):
                 writer.write(false)
-                writer.write(id)
-            case .controller(let id):
+                writer.write(name)
+            case .controller(let name):
                 writer.write(true)
-                writer.write(id)
+                writer.write(name)
             }
             writer.write(list: peer.value)
         }
@@ -146,9 +147,9 @@ extension Witness.Memory: ByteCodable {
         let known = try reader.readList(elementBytesMin: 9) {
             (reader) throws(DatabaseError) -> (Witness.Peer, [Witness.Sighting]) in
             let isController = try reader.readBool()
-            let id: NodeID = try reader.read()
+            let name = try reader.readString()
             return (
-                isController ? .controller(id) : .node(id),
+                isController ? .controller(name) : .node(name),
                 try reader.readList(
                     of: Witness.Sighting.self, elementBytesMin: Witness.Sighting.byteCount)
             )

@@ -3,8 +3,8 @@ import ReplicationCore
 import Testing
 
 @Suite struct WitnessTests {
-    private let own = Witness.Peer.node(NodeID(1))
-    private let other = Witness.Peer.controller(NodeID(1))
+    private let own = Witness.Peer.node("a")
+    private let other = Witness.Peer.controller("a")
     private var peer = Witness(incarnation: 99)
 
     private func process(

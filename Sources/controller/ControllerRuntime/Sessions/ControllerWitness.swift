@@ -49,9 +49,9 @@ final class ControllerWitness {
     // MARK: Statements
 
     func sendStatement(to session: ControllerSession) {
-        guard case .node(let id)? = session.connection.peer?.witness else { return }
+        guard let peer = session.connection.peer?.witness, case .node = peer else { return }
         observeLog()
-        let statement = file.witness.statement(to: .node(id), metadata: metadata)
+        let statement = file.witness.statement(to: peer, metadata: metadata)
         session.connection.send(.witness) { statement.encode(into: &$0) }
     }
 

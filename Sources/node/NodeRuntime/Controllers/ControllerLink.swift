@@ -216,7 +216,9 @@ extension ControllerLink: RPCConnectionDelegate {
             }
         case .witness:
             guard let peer = connection.peer else { return }
-            witness.receive(try WitnessStatement(from: &reader), from: peer)
+            let statement = try WitnessStatement(from: &reader)
+            witness.receive(statement, from: peer)
+            if isRegistered { witness.hear(statement.metadata) }
         case .security: keyring.learn(try SecurityState(from: &reader))
         case .nodeCommands:
             delegate.receive(try NodeCommands(from: &reader))

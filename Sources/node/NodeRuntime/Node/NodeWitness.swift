@@ -105,13 +105,13 @@ final class NodeWitness {
         return exchange(&sent.controllers, with: logs) != logs
     }
 
+    /// Remembers the metadata of a controller that has admitted this node, and is thus of its cluster.
+    func hear(_ announced: MetadataVersion) {
+        file.witness.memory.metadata = max(metadata, announced)
+    }
+
     func receive(_ statement: WitnessStatement, from sender: Hello) {
-        guard let peer = sender.witness, sender.cluster == context.cluster.identity.cluster,
-            sender.cluster != 0
-        else { return }
-        if sender.role == .controller {
-            file.witness.memory.metadata = max(metadata, statement.metadata)
-        }
+        guard let peer = sender.witness else { return }
         observeLogs()
         let logs = file.witness.receive(statement, from: peer)
         guard !logs.isEmpty else { return }
