@@ -37,17 +37,16 @@ import Testing
     @Test func theOldRecordsAreDeletedOnceTheDiskHasTheirReplacement() throws {
         let scenario = try MissedHandover(seesTakeOver: true)
         let (cluster, absent) = (scenario.cluster, scenario.absent)
-        // Without the third replica the snapshot cannot go on, and the replica stays stranded.
-        let third = try cluster.members(ofGroup: scenario.target).followers.filter { $0 != absent }
-        try cluster.crash(third)
-        try cluster.run(for: .seconds(20))
         try cluster.poll("the report of the stranded replica") {
             try cluster.admin(API.ListGroups()).groups.first { $0.id == scenario.target }?
                 .replicas.first { $0.node == absent }?.state == "restoring"
         }
+        let node = try #require(cluster.simulation.node(named: absent))
+        cluster.simulation.separate([node], from: cluster.simulation.nodes.filter { $0 !== node })
+        try cluster.run(for: .seconds(20))
         #expect(!scenario.hasDeletedOldRecords)
 
-        try cluster.start(third)
+        cluster.simulation.healNetwork()
         try cluster.poll("the deletion") { scenario.hasDeletedOldRecords }
         let installed = cluster.logged(.snapshotInstalled, by: absent).map { $0["group"] }
         #expect(installed.contains("\(scenario.target)"))
@@ -92,7 +91,7 @@ private struct MissedHandover {
         try cluster.waitForLogTruncation()
         try cluster.start(absent)
         try cluster.waitForLog(.snapshotInstalled, by: [absent])
-        try cluster.run(for: .seconds(1))
+        try cluster.run(for: .milliseconds(300))
         let installed = cluster.logged(.snapshotInstalled, by: absent).map { $0["group"] }
         try #require(installed == ["\(shard.group)"])
     }

@@ -89,6 +89,9 @@ import Testing
         let cluster = next.controller.cluster
         effects += next.register(
             1, ControllerBench.registration("node-1", node: NodeID(1), cluster: cluster))
+        // Half of the nodes must confirm the metadata.
+        effects += next.register(
+            2, ControllerBench.registration("node-2", node: NodeID(2), cluster: cluster))
         effects += next.beat(
             1, node: 1, [ControllerBench.report(replica: 1, leads: true, term: 1, last: (1, 10))])
         effects += next.pass(.milliseconds(100))

@@ -12,7 +12,7 @@ import Testing
 @Suite struct QuorumTableRecoveryTests {
     private static let (group, new) = (GroupID(1), ReplicaID(4))
     private static let table = Table(
-        id: TableID(1), name: "q", partitioning: .hash(virtualRanges: 1), engine: .lsm, replicas: 3,
+        id: TableID(1), name: "q", partitioning: .hash(virtualRanges: 2), engine: .lsm, replicas: 3,
         state: .active, quorum: QuorumPolicy())
     private static let shard = Shard(
         id: ShardID(1), table: table.id, range: .all, group: group, epoch: Epoch(1), state: .active)

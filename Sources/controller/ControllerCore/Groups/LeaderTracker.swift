@@ -17,7 +17,6 @@ struct LeaderTracker: Sendable {
     ) {
         let now = cluster.now
         if report.role == .leaderless { cluster.dataBackup.observe(report, now: now) }
-        if report.hasDiverged { cluster.pendingDeletions.recordDivergence(of: report.replica) }
         for range in report.ranges {
             cluster.owners.observe(range, from: report.replica, now: now)
         }

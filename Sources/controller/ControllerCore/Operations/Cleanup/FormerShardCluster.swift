@@ -24,6 +24,7 @@ extension ClusterRecords: FormerShardCluster {
     /// comes with a lower bound of the log entries that only it has, which may include acknowledged writes.
     public var stranded: [(replica: RetiredReplica, entries: UInt64)] {
         pendingDeletions.retired.elements.compactMap { replica in
+            if replica.isKeptWhole { return (replica, 1) }
             guard let end = replica.end, let last = pendingDeletions.ends[replica.replica],
                 last > end
             else { return nil }

@@ -7,8 +7,6 @@ public struct PendingDeletions: Sendable {
     public private(set) var retired = SortedRecords<ReplicaID, RetiredReplica>()
     /// The last reported log end of each retired replica.
     private(set) var ends = SortedRecords<ReplicaID, LogEnd>()
-    /// The replicas that have reported `hasDiverged`. For look-up only.
-    private var diverged: Set<ReplicaID> = []
     /// The former copies of moved shards, by the operation that moved each.
     public private(set) var former = SortedRecords<OperationID, FormerShardRelease>()
     /// When the sweep of retired replicas is next due. `formerSweepAt` is the same for former copies of shards.
@@ -24,28 +22,12 @@ public struct PendingDeletions: Sendable {
         retired.elements.filter { $0.node == node }
     }
 
-    mutating func add(_ replica: RetiredReplica) {
-        let isNew = retired[replica.replica] == nil
-        retired.set(replica, for: replica.replica)
-        if isNew, diverged.contains(replica.replica) { keep(replica.replica) }
-    }
-
-    /// Records that a replica holds committed entries which its group lacks. Once it is retired, only an operator can
-    /// release it. Its node repeats the report, so this need not be stored.
-    mutating func recordDivergence(of replica: ReplicaID) {
-        if diverged.insert(replica).inserted { keep(replica) }
-    }
-
-    /// It is unknown where the logs part, so the end precedes every entry by its term, and counts none by its index.
-    private mutating func keep(_ replica: ReplicaID) {
-        retired.update(replica) { $0.end = LogEnd(term: .none, index: LogIndex(.max)) }
-    }
+    mutating func add(_ replica: RetiredReplica) { retired.set(replica, for: replica.replica) }
 
     /// Stops tracking a retired replica that has been deleted, or never will be, and returns its record.
     @discardableResult
     mutating func remove(_ replica: ReplicaID) -> RetiredReplica? {
         ends.remove(replica)
-        diverged.remove(replica)
         return retired.remove(replica)
     }
 

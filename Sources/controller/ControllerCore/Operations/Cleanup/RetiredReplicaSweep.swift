@@ -33,6 +33,7 @@ struct RetiredReplicaSweep<Cluster: ClusterState> {
 
     /// Returns why a retired replica must be kept on its disk for now, or nil.
     private func causeToKeep(_ replica: RetiredReplica, on node: NodeStatus) -> String? {
+        if replica.isKeptWhole { return "its records may differ from its group's" }
         // A replica that has not reported may be on a failed disk, and may then hold anything.
         if let end = replica.end,
             pending.ends[replica.replica].map({ $0 > end }) ?? (node.failedSince != nil)

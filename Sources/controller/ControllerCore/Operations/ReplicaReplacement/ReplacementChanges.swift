@@ -35,20 +35,14 @@ struct ReplacementChanges {
         if record.old != .nowhere, cluster.pendingDeletions.retired[record.old.replica] == nil {
             change.retired = [retire(record.old, "\(outcome) (\(record.reason))")]
         }
-        var actions: [OperationAction] = []
-        // The majority may have been a replica and a copy of it that an earlier controller saw being made, so only an
-        // operator deletes an outvoted replica.
-        if record.isRepair, cluster.verdicts.isOutvoted(record.old.replica), !change.retired.isEmpty
-        {
-            change.retired[0].end = .empty
-            let report = group.placementIndex(replica: record.old.replica).flatMap {
-                group.reports[$0]
-            }
-            let last = LogEnd(
-                term: report?.lastTerm ?? .none, index: report?.lastIndex ?? LogIndex(1))
-            actions.append(.rememberLogEnd(last, of: record.old.replica))
+        // Only an operator deletes a replica that has committed entries which its group lacks, or an outvoted one: the
+        // majority may have been a replica and a copy of it that an earlier controller saw being made.
+        let report = group.placementIndex(replica: record.old.replica).flatMap { group.reports[$0] }
+        let isOutvoted = record.isRepair && cluster.verdicts.isOutvoted(record.old.replica)
+        if isOutvoted || report?.hasDiverged == true, !change.retired.isEmpty {
+            change.retired[0].end = .unknown
         }
-        return actions + [.finish(change, as: .done, outcome: outcome, event: event)]
+        return [.finish(change, as: .done, outcome: outcome, event: event)]
     }
 
     // MARK: Stopping before the swap
@@ -194,10 +188,11 @@ struct ReplacementChanges {
 }
 
 extension LogEnd {
-    fileprivate static var empty: LogEnd { LogEnd(term: .none, index: .none) }
+    /// Stands for a point at which a replica and its group may have parted. No log ends there.
+    fileprivate static var unknown: LogEnd { LogEnd(term: .none, index: LogIndex(.max)) }
 }
 
 extension RetiredReplica {
     /// Whether the replica is kept wherever its log ends, as an outvoted one is.
-    public var isKeptWhole: Bool { end == .empty }
+    public var isKeptWhole: Bool { end == .unknown }
 }
