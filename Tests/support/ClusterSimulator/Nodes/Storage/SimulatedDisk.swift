@@ -40,6 +40,8 @@ public final class SimulatedDisk: @unchecked Sendable {
         usesRealEngines = realEngines
         device = SimulatedDevice(process: process)
         logFile = SimulatedLogFile(device, segmentBytes: smallLimits ? 2 << 10 : 64 << 10)
+        // The logs of one node must differ, also after some were erased.
+        logFile.mark.log += UInt64(index) << 32
         lsm = SimulatedStore(.lsm, on: device, smallLimits: smallLimits)
         btree = SimulatedStore(.btree, on: device, smallLimits: smallLimits)
         DirectoryImage(emptyAt: path).restore()
