@@ -38,11 +38,21 @@ public final class ClusterClock: Sendable {
     }
 
     func record(_ trip: RoundTrip, from node: String, now: Instant) {
-        core.withLock { $0.record(trip, from: node, now: now) }
-        update()
+        let agrees = core.withLock { core -> Bool in
+            core.record(trip, from: node, now: now)
+            guard core.dispute == nil, let time = core.establishedTime(now: now),
+                let peerTime = trip.peerTime
+            else { return false }
+            let slack = Nanoseconds.milliseconds(100).count
+            return [peerTime, trip.peerWallClock].allSatisfy {
+                $0 > time ? $0 - time <= slack : time - $0 <= slack + trip.duration.count
+            }
+        }
+        // Counting sorts all votes, so doing it for each response would take time quadratic in the number of nodes.
+        if !agrees { update() }
     }
 
-    /// Counts the votes again. Call it at least once a second, since responses may not arrive.
+    /// Counts the votes again. Call it at least once a second: responses cause a count only if they disagree.
     public func update() {
         // In this order, a delay between the two readings cannot make the time seem later.
         let wallClock = EventLoop.wallClockNanoseconds()

@@ -1,3 +1,4 @@
+import EventLoop
 import KVBase
 import Testing
 
@@ -113,5 +114,22 @@ private struct Nodes {
         nodes.run(10)
         #expect(
             nodes.errors == [jump, jump, jump] && nodes.clocks.allSatisfy { $0.dispute == nil })
+    }
+
+    @Test func onlyAResponseThatDisagreesIsCountedAtOnce() throws {
+        let (clock, began) = (ClusterClock(), EventLoop.monotonicNow())
+        clock.setVoters([("a", "127.0.0.1:1")])
+        // The least and the most that the clock may have been set to, in milliseconds since 1970.
+        func respond(at milliseconds: UInt64) throws -> ClosedRange<UInt64> {
+            let (time, before) = (milliseconds * 1_000_000, EventLoop.monotonicNow() - began)
+            let trip = RoundTrip(duration: .zero, peerWallClock: time, peerTime: time)
+            clock.record(trip, from: "a", now: began)
+            let result = try #require(clock.establishedTime)
+            let after = EventLoop.monotonicNow() - began
+            return (result - after.count) / 1_000_000...(result - before.count) / 1_000_000
+        }
+        #expect(try respond(at: 100_000).contains(100_000))
+        #expect(try respond(at: 100_090).contains(100_000))
+        #expect(try respond(at: 100_200).contains(100_200))
     }
 }
