@@ -462,6 +462,8 @@ final class WritePipeline {
                     applying: applying, applied: applied), of: outcome.waiter)
         }
         clock.observe(store.state.floor)
+        // The group may now be idle, and other groups may need the memory before the next `expire`.
+        claim.shrink(to: requests.byteCount)
         for number in changes.settled { settledWrites.record(number) }
         for (id, index, content) in changes.replyPieces {
             context.heldReplies.didApply(content, index: index, of: id, at: applied)
