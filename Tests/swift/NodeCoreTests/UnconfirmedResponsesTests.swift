@@ -38,6 +38,14 @@ import Testing
         #expect(responses.state(of: given) == .confirmed)
     }
 
+    @Test mutating func groupsMayBeRefusedInAnyOrder() {
+        let (first, second) = (responses.open(for: GroupID(1)), responses.open(for: GroupID(2)))
+        let third = responses.open(for: GroupID(3))
+        _ = (responses.refuse(third), responses.confirm(second), responses.refuse(first))
+        #expect(responses.state(of: first) == .refused && responses.state(of: third) == .refused)
+        #expect(responses.state(of: second) == .confirmed)
+    }
+
     @Test mutating func aForgottenRefusalStaysARefusal() {
         let first = responses.open(for: GroupID(1))
         _ = responses.refuse(first)

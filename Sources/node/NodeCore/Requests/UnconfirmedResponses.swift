@@ -37,7 +37,7 @@ public struct UnconfirmedResponses: Sendable {
     /// The pending confirmations, in ascending order.
     private var batches: [Batch] = []
     private var lastNumber: UInt64 = 0
-    /// The latest refused confirmations. All up to `forgotten` count as refused too, which only costs a retry.
+    /// The latest refused confirmations, ascending. All up to `forgotten` count as refused too, which costs a retry.
     private var refused: [UInt64] = []
     private var forgotten: UInt64 = 0
 
@@ -56,7 +56,10 @@ public struct UnconfirmedResponses: Sendable {
     public func state(of number: UInt32) -> State {
         let number = widened(number)
         if let index = index(of: number) { return .pending(index) }
-        return number <= forgotten || refused.contains(number) ? .refused : .confirmed
+        if number <= forgotten { return .refused }
+        // Nearly every response is newer than all refusals, and must not pay for searching them.
+        guard let newest = refused.last, number <= newest else { return .confirmed }
+        return refused.contains(number) ? .refused : .confirmed
     }
 
     /// Keeps the responses that `body` encodes for the pending confirmation at `index`, and returns their size.
@@ -80,7 +83,8 @@ public struct UnconfirmedResponses: Sendable {
     public mutating func refuse(_ number: UInt32) -> Batch? {
         guard let batch = confirm(number) else { return nil }
         if refused.count == Self.refusalsMax { forgotten = max(forgotten, refused.removeFirst()) }
-        refused.append(batch.number)
+        let before = refused.lastIndex { $0 < batch.number } ?? -1
+        refused.insert(batch.number, at: before + 1)
         return batch
     }
 
