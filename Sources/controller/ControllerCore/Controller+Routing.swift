@@ -107,6 +107,9 @@ extension Controller {
         switch continuation {
         case .takenOver: activation.tookOver(&records, &outbox)
         case .metadataConfirmed: metadataCheck.didStoreConfirmation()
+        case .metadataOutdated(let error):
+            outbox.emit(.halt(error))
+            resign(error)
         case .admission(let admission):
             registry.admitted(admission, &authority, &grayFailures, &records, &outbox)
         case .groupsFormed(let groups): GroupBuilder.formed(groups, &records, &outbox)

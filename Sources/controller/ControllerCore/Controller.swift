@@ -137,8 +137,7 @@ public struct Controller: Sendable {
 
     private mutating func register(_ registration: NodeRegistration, on connection: ConnectionID) {
         if let error = metadataCheck.rollback(revealedBy: registration, records, outbox) {
-            outbox.emit(.halt(error))
-            return resign(error)
+            return metadataCheck.contradict(error, records, &outbox)
         }
         // A new node waits only briefly for its ID, since it may be all that is left to recover with.
         if registration.node == .none, outbox.isActive, metadataCheck.isUnconfirmed,
@@ -229,7 +228,7 @@ public struct Controller: Sendable {
     // MARK: Resignation
 
     /// Gives up being active, and fails every pending request, so that its client retries at the next controller.
-    private mutating func resign(_ error: DatabaseError) {
+    mutating func resign(_ error: DatabaseError) {
         activation.resign()
         let waiters =
             records.tables.procedures.elements.flatMap { $0.waiters + $0.dropWaiters }

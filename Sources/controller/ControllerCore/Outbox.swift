@@ -13,6 +13,7 @@ struct Outbox: Sendable {
     enum Continuation: Sendable {
         case takenOver
         case metadataConfirmed
+        case metadataOutdated(DatabaseError)
         case admission(Admission)
         case groupsFormed([GroupRecord])
         case groupChanged(GroupRecord)
@@ -50,7 +51,7 @@ struct Outbox: Sendable {
             case .response(let request): request
             case .nodeChanged(_, let request), .formatUpgrade(_, let request): request
             case .takenOver, .admission, .groupsFormed, .groupChanged, .dissolved, .numbered,
-                .hintReplicas:
+                .hintReplicas, .metadataOutdated:
                 nil
             case .nominated, .table, .operation, .security, .metadataConfirmed, .nothing: nil
             }

@@ -21,6 +21,17 @@ import Testing
         #expect(admission.controllerTerm == Term(1))
     }
 
+    @Test(arguments: [false, true])
+    func newerMetadataHaltsOnlyAControllerThatHoldsItsTerm(isDeposed: Bool) throws {
+        let bench = try Bench.threeNodes()
+        if isDeposed { bench.store = try Bench(store: bench.store).store }
+        var node = Bench.registration("node-1", node: NodeID(1), cluster: 0xC1)
+        node.seenMetadata = MetadataVersion(term: Term(2), revision: Revision(1_000))
+        let effects = bench.register(9, node)
+        let halts = effects.contains { if case .halt = $0 { true } else { false } }
+        #expect(halts != isDeposed && !bench.controller.isActive && effects.admissions.isEmpty)
+    }
+
     @Test func aKnownNodeKeepsItsIdentityAndBringsItsNewAddress() throws {
         let bench = try Bench()
         bench.register(1, Bench.registration("a"))

@@ -27,6 +27,8 @@ struct MetadataCheck: Sendable {
         /// The deletion of the mark is being stored.
         case confirming
         case confirmed
+        /// A node has seen newer metadata, and the store is being asked whether this controller still holds its term.
+        case contradicted
     }
 
     private var state = State.confirmed
@@ -39,7 +41,7 @@ struct MetadataCheck: Sendable {
         base = mark?.base ?? MetadataVersion(term: durable.term, revision: revision)
     }
 
-    var isUnconfirmed: Bool { state == .unconfirmed }
+    var isUnconfirmed: Bool { state == .unconfirmed || state == .contradicted }
 
     /// Returns the changes that the takeover of `term` must store.
     mutating func begin(term: Term, _ cluster: ClusterRecords) -> [MetadataChange] {
@@ -47,10 +49,7 @@ struct MetadataCheck: Sendable {
             return []
         }
         state = .unconfirmed
-        var writer = ByteWriter()
-        writer.write(term)
-        base.encode(into: &writer)
-        return [.put(key: StoreKey.unconfirmed, value: writer.take(), lease: .none)]
+        return [Mark(term: term, base: base).change]
     }
 
     /// The version to announce to the nodes.
@@ -61,7 +60,7 @@ struct MetadataCheck: Sendable {
         return MetadataVersion(term: outbox.term, revision: outbox.revision)
     }
 
-    /// Returns the error with which the controller must halt if the node has seen metadata that it lacks.
+    /// Returns the error to pass to `contradict` if the node has seen metadata that it lacks.
     func rollback(
         revealedBy node: NodeRegistration, _ cluster: ClusterRecords, _ outbox: Outbox
     ) -> DatabaseError? {
@@ -76,6 +75,17 @@ struct MetadataCheck: Sendable {
         )
     }
 
+    /// Has the controller halt with `error`, unless it was deposed without noticing, as after a pause. The newer
+    /// metadata is then its successor's, and the store refuses the mark, so that the controller only resigns.
+    mutating func contradict(
+        _ error: DatabaseError, _ cluster: ClusterRecords, _ outbox: inout Outbox
+    ) {
+        guard state != .contradicted else { return }
+        let mark = Mark(term: outbox.term, base: max(base, announcedVersion(cluster, outbox)))
+        state = .contradicted
+        outbox.store(mark.change, then: .metadataOutdated(error))
+    }
+
     /// Keeps a request until the metadata is confirmed.
     mutating func postpone(
         _ id: RequestID, _ body: TableRequest, of user: String?, _ cluster: ClusterRecords
@@ -87,7 +97,7 @@ struct MetadataCheck: Sendable {
     /// Confirms the metadata if enough nodes have registered, and then returns the postponed requests. Otherwise
     /// refuses those that have waited too long.
     mutating func advance(_ cluster: ClusterRecords, _ outbox: inout Outbox) -> [Request] {
-        guard outbox.isActive, isUnconfirmed else { return [] }
+        guard outbox.isActive, state == .unconfirmed else { return [] }
         // A node that came back empty has nothing to say.
         let holders = cluster.nodes.replicaHolders.compactMap { cluster.nodes[$0] }.filter {
             !$0.wasWiped
@@ -110,13 +120,20 @@ struct MetadataCheck: Sendable {
         return []
     }
 
-    mutating func didStoreConfirmation() { state = .confirmed }
+    mutating func didStoreConfirmation() { if state == .confirming { state = .confirmed } }
 
     /// Returns the postponed requests, which the caller must answer.
     mutating func abandon() -> [RequestID] { exchange(&waiting, with: []).map(\.id) }
 }
 
 extension MetadataCheck.Mark {
+    fileprivate var change: MetadataChange {
+        var writer = ByteWriter()
+        writer.write(term)
+        base.encode(into: &writer)
+        return .put(key: StoreKey.unconfirmed, value: writer.take(), lease: .none)
+    }
+
     init(from reader: inout ByteReader) throws(DatabaseError) {
         self.init(term: try reader.read(), base: try MetadataVersion(from: &reader))
     }
