@@ -82,6 +82,14 @@ private struct Comparison {
         #expect(early == nil && late == .swapping && run.outvoted == [12])
     }
 
+    @Test func aComparisonResumesOnceAVerificationHasEndedItsDispute() throws {
+        var run = try Comparison()
+        let disputed = run.report([7, 8, 9, 8])
+        run.add(.decided(ShardID(1), outvoted: []), next: 9)
+        let next = run.report([7, 7, 7, 7])
+        #expect(disputed == nil && next == .swapping)
+    }
+
     @Test func aSingleVoterSufficesButConfirmsNothing() throws {
         var run = try Comparison()
         run.cluster.stop(2, 3)

@@ -19,7 +19,8 @@ struct CopyComparison: Sendable {
             case due(Instant)
             /// The leader has accepted the request, which is repeated if digests are still missing at this time.
             case reading(until: Instant)
-            /// The shard is compared again once other voters are available than these.
+            /// The shard is compared again once other voters are available than these, or a verification has ended
+            /// the dispute.
             case disputed(among: [ReplicaID])
         }
 
@@ -185,7 +186,9 @@ struct CopyComparison: Sendable {
         }
         let digests = cluster.shards.digests[id] ?? []
         if case .disputed(let among) = attempt.step {
-            guard !voters.allSatisfy(among.contains) else { return [] }
+            guard !voters.allSatisfy(among.contains) || cluster.verdicts.disputes[id] == nil else {
+                return []
+            }
             let newest = digests.map(\.index).max() ?? .none
             attempts.set(Attempt(shard: attempt.shard, above: newest), for: id)
             return []
