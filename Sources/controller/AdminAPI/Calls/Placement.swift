@@ -61,7 +61,7 @@ extension API {
         public typealias Response = StartedView
         public static let endpoint = Endpoint(
             "group.release", .admin, .changes,
-            "Delete the replicas that an unsafe quorum recovery excluded")
+            "Delete the former replicas that were kept for their data")
 
         public var group: UInt32
 

@@ -64,10 +64,10 @@ enum PlacementCommands {
             run: recoverQuorum),
         Command(
             path: ["group", "release"],
-            summary: "delete the replicas that an unsafe quorum recovery excluded",
+            summary: "delete the former replicas that were kept for their data",
             details: """
-                If a lost replica returns after group unsafe-recover with writes that the group lacks, it
-                is kept until you run this command. kvctl doctor lists such replicas.
+                A replica that has left its group is kept until you run this command if it was outvoted,
+                or may have writes that the group lacks. kvctl doctor lists such replicas.
                 Asks for confirmation. Without a terminal, --yes is required.
                 """,
             positionals: [Positional(name: "GROUP", kind: .group)],
@@ -148,11 +148,11 @@ enum PlacementCommands {
     private static func releaseGroup(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let group = try invocation.id(invocation.positionals[0], "GROUP")
         try invocation.confirmation.require(
-            "data that exists only on the excluded replicas will be deleted",
+            "data that exists only on the former replicas will be deleted",
             word: "group \(group)")
         let response = try Cluster(invocation).document(API.ReleaseGroup(group: group))
         return invocation.output.acknowledge(
-            "the excluded replicas of group \(group) will be deleted", response)
+            "the former replicas of group \(group) will be deleted", response)
     }
 
     private static func addReplica(_ invocation: Invocation) throws(Failure) -> ExitCode {

@@ -109,7 +109,7 @@ enum DeletionSweeper {
         }
         guard !replicas.isEmpty else {
             throw DatabaseError(
-                .refused, "group \(id) has no old replicas retained from a quorum recovery")
+                .refused, "group \(id) has no former replicas that are kept for their data")
         }
         var transaction = MetadataTransaction()
         for index in replicas.indices {
@@ -117,7 +117,7 @@ enum DeletionSweeper {
             transaction.put(replicas[index])
         }
         outbox.decide(
-            "the old replicas retained from the quorum recovery of group \(id) may be deleted: "
+            "the former replicas of group \(id) may be deleted: "
                 + "\(OperationRecord.operatorReason)", event: .plain(.retainedCopy),
             nodes: replicas.map(\.node), group: id, in: cluster)
         outbox.store(transaction, then: .retiredReleased(replicas, request))
