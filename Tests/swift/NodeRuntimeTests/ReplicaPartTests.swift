@@ -121,7 +121,7 @@ import WireProtocol
         func isRefused() throws -> Bool { try data.with(large) { writes.isLogSaturated($0) } }
         #expect(try !isRefused())
         try writes.enqueue(unawaited: large)
-        _ = writes.makePayloads(wallClock: writes.nextWallClock)
+        _ = writes.makePayloads(wallClock: writes.beginTurn())
         writes.didLog(1, from: LogPosition(index: LogIndex(2), term: Term(1)))
         #expect(try isRefused())
         writes.failOrphans()
