@@ -5,6 +5,7 @@ import KVBase
 import LSMEngine
 import NodeCore
 import ReplicatedLog
+import ReplicationCore
 import ShardCore
 import SimulatedHosts
 import StorageAPI
