@@ -59,6 +59,7 @@ extension SettingsCatalog {
         Setting("copy.rate", .bytes(4096...17179869184), help: ""),
         Setting("program.time", .duration(Nanoseconds(10000000)...Nanoseconds(600000000000)), help: ""),
         Setting("program.memory", .bytes(8388608...274877906944), help: ""),
+        Setting("verify.period", .duration(Nanoseconds(0)...Nanoseconds(31536000000000000)), help: ""),
     ]
     public static let common: [Setting] = [
         Setting("log.level", .choice(["error", "warning", "notice", "info", "debug"]), default: "info", reloads: true, help: ""),
