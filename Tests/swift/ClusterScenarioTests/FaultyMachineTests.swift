@@ -233,6 +233,11 @@ extension TestCluster {
         #expect(!isElected)
         for daemon in cluster.simulation.daemons { daemon.start() }
         #expect(try cluster.insist("GET k", in: 2) == "v")
+
+        // Once it has caught up, it votes again.
+        try cluster.run(for: .seconds(3))
+        active.crash()
+        try cluster.wait("a successor") { others.contains(where: \.isActive) }
     }
 
     // MARK: Clones

@@ -21,7 +21,8 @@ struct HostOverviewTests {
             ("A", 3),
         ] as [(String, Int)])
     func aDoubtfulZoneIsReportedButApplied(zone: String, noteCount: Int) throws {
-        let topology = try TopologyFile.parse(topologyText(db3: "zone: '\(zone)'"))
+        let topology = try TopologyFile.parse(
+            topologyText(db3: "zone: '\(zone)'", top: "backup: none"))
         #expect(LayoutChecks.findings(topology) == [])
         let notes = LayoutChecks.notes(topology)
         #expect(notes.count == noteCount)

@@ -111,14 +111,14 @@ private final class Talker: RPCConnectionDelegate {
             [
                 .peerMessages, .snapshotChunk, .snapshotAck, .shardRead, .shardRecords,
                 .backupProgress, .quorumRequests, .quorumResponses, .pullRequest, .pullResponse,
-                .transferNotice, .strain,
+                .transferNotice, .strain, .witness,
             ]
         ),
         (
             .node, .controller,
             [
                 .register, .nodeHeartbeat, .commandOutcomes, .unreachable, .watchMap, .admission,
-                .telemetry,
+                .telemetry, .witness,
             ]
         ),
         (
@@ -130,7 +130,10 @@ private final class Talker: RPCConnectionDelegate {
         ),
         (
             .controller, .node,
-            [.registered, .nodeCommands, .mapUpdate, .controllerRole, .security, .admitted]
+            [
+                .registered, .nodeCommands, .mapUpdate, .controllerRole, .security, .admitted,
+                .witness, .metadataCopy,
+            ]
         ),
         (
             .controller, .router,
@@ -141,10 +144,10 @@ private final class Talker: RPCConnectionDelegate {
             [
                 .introduction, .introduced, .peerMessages, .snapshotChunk, .snapshotAck,
                 .controllerRole,
-                .security, .admission, .admitted,
+                .security, .admission, .admitted, .witness,
             ]
         ),
-        (.operatorTool, .node, [.inventoryRequest, .scrubRequest]),
+        (.operatorTool, .node, [.inventoryRequest, .scrubRequest, .metadataCopyRequest]),
         (.operatorTool, .controller, [.adminRequest, .admission]),
         (.joiner, .controller, [.admission]),
     ]

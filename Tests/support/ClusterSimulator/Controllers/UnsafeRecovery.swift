@@ -120,12 +120,17 @@ public final class UnsafeRecovery {
         }
     }
 
-    /// One group at a time. Nil once all have a leader.
+    /// One group at a time, but a recovered leader may wait for the other group of a handover. Nil once all have a
+    /// leader.
     private func recoverNextGroup(_ random: inout SeededRandom) -> String? {
         guard let group = random.any(of: groups.filter { !$0.hasLeader })?.record.id else {
             return nil
         }
-        if random.chance(1, in: 5), operators.isIdle, !isRunning(.revive) {
+        let isElecting = cluster.operations.contains {
+            $0.kind == .revive && !$0.isFinished
+                && cluster.core?.groups[$0.group]?.hasLeader != true
+        }
+        if random.chance(1, in: 5), operators.isIdle, !isElecting {
             operators.send(API.RecoverGroup(group: group.rawValue))
         }
         return "group \(group) is not recovered"
@@ -207,8 +212,9 @@ public final class UnsafeRecovery {
         let reports = cluster.metadataInvariants.operationSteps.filter {
             $0.kind == .reconcile && $0.isFinished
         }
-        let reported = reports.flatMap {
-            $0.outcome.drop { $0 != ":" }.dropFirst().split { ", ".contains($0) }
+        let losses: [Substring] = reports.flatMap { $0.outcome.split { $0 == ";" } }
+        let reported: [Substring] = losses.filter { $0.hasPrefix(" table ") }.map { loss in
+            loss.dropFirst(" table ".count).prefix { $0 != " " }
         }
         recorder.count(reported.isEmpty ? "recovery.complete" : "recovery.reportedLoss")
         let complete = survivingShards.values.joined().filter { $0.sourceGroup == nil }.map(\.shard)

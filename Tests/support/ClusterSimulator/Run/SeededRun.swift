@@ -253,6 +253,7 @@ public final class SeededRun {
         let convergence = Convergence(cluster)
         try waitForService {
             operators.resumeAll()
+            faultyMachine?.records.releaseOutvoted(operators)
             guard operators.isIdle else {
                 return convergence.unfinishedWork ?? "an admin call is pending"
             }

@@ -98,6 +98,16 @@ final class SilentDamage {
         try cluster.redis("KV.DROP", Self.name)
     }
 
+    /// Releases a replica that was kept for its damage. Any other kept replica fails the run.
+    func releaseOutvoted(_ operators: Operators) {
+        guard wasInjected, operators.isIdle,
+            let kept = cluster.core?.pendingDeletions.retired.elements.first(where: {
+                $0.isKeptWhole && $0.reason.contains("differs from the majority")
+            })
+        else { return }
+        operators.send(API.ReleaseGroup(group: kept.group.rawValue))
+    }
+
     /// Only a replacement compares its copy. A move, or a snapshot for a lagging voter, trusts its source.
     private func mayHaveSpread(to shard: Shard) -> Bool {
         guard wasInjected else { return false }
