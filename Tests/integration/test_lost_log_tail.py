@@ -90,10 +90,12 @@ def test_an_owner_with_a_shorter_log_does_not_count_for_a_quorum(cluster, ending
     os.truncate(log.path, log.content.index(b"NEW-VALUE"))
     start(cluster, "node-1", "node-3")
     assert_unavailable(cluster)
-    [marker] = log.path.parent.parent.glob("rolled-back-*")
+    markers = list(log.path.parent.parent.glob("rolled-back-*"))
+    assert markers
     if ending == "the operator accepts the loss":
         cluster.kill("node-1")
-        marker.unlink()
+        for marker in markers:
+            marker.unlink()
         start(cluster, "node-1")
         assert read(cluster) == b"old"
         return
@@ -103,7 +105,7 @@ def test_an_owner_with_a_shorter_log_does_not_count_for_a_quorum(cluster, ending
     start(cluster, "node-2")
     assert read(cluster) == b"NEW-VALUE"
     cluster.json("config", "set", "repair.after", "2s")
-    wait_for(lambda: not marker.exists(), 60, "the replacement of the replica")
+    wait_for(lambda: not any(marker.exists() for marker in markers), 60, "the replacement of the replicas")
     cluster.wait_until_healthy(60)
     cluster.kill("node-2")
     assert read(cluster) == b"NEW-VALUE"
