@@ -144,6 +144,7 @@ def test_logs_bundles_and_core_dumps_have_no_keys(tmp_path):
         threading.Timer(0.8, os.kill, (node, signal.SIGCONT)).start()
         client.get("PRIVATE-2")
         wait_for(lambda: "slow_request" in (cluster.directory / "logs/router-1.log").read_text(), what="a slow request")
+        wait_for(lambda: "PRIVATE-2" in cluster.kvctl("load", "slow").stdout, what="its report to the controller")
 
         def bundle(name, *flags):
             assert cluster.kvctl("debug", "bundle", "--to", tmp_path / name, *flags).returncode == 0

@@ -321,20 +321,16 @@ def test_old_controllers_that_were_not_taken_away_are_told_of(tmp_path):
         for name in NAMES:
             cluster.start(name)
 
-        def acting():
-            names = [a["name"] for a in cluster.list()["answers"] if a.get("acting")]
-            assert len(names) == 2 and NAMES[0] in names, names
-            return names
+        def status(name):
+            result = run("kvctl", "status", "--controllers", cluster.daemons[name]["rpc"])
+            assert result.returncode != 0
+            return result.stdout + result.stderr
 
-        def findings(name):
-            status = json.loads(run("kvctl", "status", "-o", "json", "--controllers",
-                                    cluster.daemons[name]["rpc"]).stdout)
-            assert status["verdict"] != "healthy"
-            return " ".join(status["findings"])
-        names = wait_for(acting, 30, "two that act")
-        for name, said in [(NAMES[0], "may become a second active controller"),
-                           (max(names), "belongs to a newer metadata group")]:
-            wait_for(lambda: said in findings(name), what=f"'{said}' from {name}")
+        wait_for(lambda: any("the metadata has gone back in time" in status(name) for name in NAMES[1:]),
+                 30, "the halt of an old controller")
+        wait_for(lambda: [a["name"] for a in cluster.list()["answers"] if a.get("acting")] == [NAMES[0]],
+                 30, "a single active controller")
+        wait_for(lambda: "may become a second active controller" in status(NAMES[0]), what="the finding")
         # Who hears both asks the new one: the router, which ran all the while, and kvctl.
         with cluster.redis() as client:
             wait_for(lambda: client.delete("dropped"), what="the end of a table")
