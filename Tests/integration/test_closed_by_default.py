@@ -14,6 +14,7 @@ import redis
 from conftest import Cluster, wait_for
 from metadata_copies import lose_copies
 from test_machines import CONTROLLER, NODE, ROUTER, site  # noqa: F401
+from test_older_disks import is_frozen
 
 REMEDY = "security.mode = open"
 JSON = ("--header", "Content-Type: application/json", "--data")
@@ -141,6 +142,7 @@ def test_logs_bundles_and_core_dumps_have_no_keys(tmp_path):
         client, node = cluster.redis(), cluster.pid("node-1")
         client.set("PRIVATE-2", "x")
         os.kill(node, signal.SIGSTOP)
+        wait_for(lambda: is_frozen(node), what="the node to stop")
         threading.Timer(0.8, os.kill, (node, signal.SIGCONT)).start()
         client.get("PRIVATE-2")
         wait_for(lambda: "slow_request" in (cluster.directory / "logs/router-1.log").read_text(), what="a slow request")
