@@ -337,7 +337,9 @@ def test_the_backup_of_another_history_is_refused_and_that_is_told(tmp_path):
         held = read("list", place=tmp_path / "backup")[0]["spans"][-1]["to"]
         shutil.rmtree(data)
         shutil.move(tmp_path / "older", data)
-        cluster.start("controller-1")
+        # They would make the controller halt.
+        cluster.kill(*(node["name"] for node in cluster.info["nodes"]))
+        cluster.kvctl("playground", "start", "controller-1", "--timeout", "1s")
         wait_for(lambda: any(f["code"] == "RK060" and "histories have diverged" in f["text"]
                              for f in cluster.json("doctor")["findings"]), 20, "the finding")
         status = cluster.json("backup", "status")
