@@ -58,6 +58,7 @@ struct Leadership: Sendable {
             known.first { $0.member.replica == member.replica }
                 ?? FollowerProgress(member: member, next: next, now: now)
         }
+        for index in followers.indices { followers[index].isPrompt = true }
         renewLease(membership)
     }
 

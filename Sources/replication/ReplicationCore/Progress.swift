@@ -49,6 +49,9 @@ public struct FollowerProgress: Sendable {
     var stamp: UInt64?
     /// The newest quorum-read round that came back in an accepted heartbeat.
     var acknowledgedRound: UInt64 = 0
+    /// Whether the follower is asked to confirm reads: it was in the majority that confirmed the last round, or no
+    /// round has been confirmed under this membership.
+    var isPrompt = true
 
     init(member: Member, next: LogIndex, now: Instant) {
         self.member = member

@@ -63,8 +63,11 @@ struct QuorumReads: Sendable {
 }
 
 extension Leadership {
-    /// Sends the voters an additional heartbeat, which starts the next round. It leaves the schedule of the regular
-    /// heartbeats alone, since periodic work depends on it.
+    /// Sends an additional heartbeat, which starts the next round. It leaves the schedule of the regular heartbeats
+    /// alone, since periodic work depends on it.
+    ///
+    /// Only the voters that confirmed the last round get it. If one of them fails or slows down, the next regular
+    /// heartbeat takes the round to the others.
     mutating func sendReadRound(
         commit: LogIndex, to membership: Membership, tuning: Tuning, now: Instant,
         into effects: inout Effects
@@ -72,7 +75,8 @@ extension Leadership {
         let heartbeat = Message.heartbeat(
             term: term, commit: commit, sentAt: now, round: reads.startRound(),
             isBrief: lease.ask(at: now, tuning))
-        for follower in followers where membership.isVoter(follower.member.replica) {
+        for follower in followers
+        where follower.isPrompt && membership.isVoter(follower.member.replica) {
             effects.messages.append((follower.member.replica, heartbeat))
         }
     }
@@ -80,8 +84,13 @@ extension Leadership {
     /// Serves the reads whose round a majority has answered.
     mutating func finishReads(_ membership: Membership, into effects: inout Effects) {
         guard reads.count > 0 else { return }
-        let round = reached(membership, own: .max, unknown: 0) { $0.acknowledgedRound }
-        reads.confirm(round: round ?? 0, into: &effects)
+        let round = reached(membership, own: .max, unknown: 0) { $0.acknowledgedRound } ?? 0
+        if round > reads.confirmed {
+            for index in followers.indices {
+                followers[index].isPrompt = followers[index].acknowledgedRound >= round
+            }
+        }
+        reads.confirm(round: round, into: &effects)
     }
 }
 

@@ -619,6 +619,32 @@ struct ReplicaTests {
         #expect(follower.effects.messages.count == 1)
     }
 
+    @Test func readsAskOnlyTheFollowerThatConfirmedLastUntilItFallsSilent() {
+        var leader = Driven()
+        leader.lead()
+        func asked() -> [UInt32] {
+            leader.effects.messages.compactMap { to, message in
+                if case .heartbeat = message { to.rawValue } else { nil }
+            }
+        }
+        func confirm(_ round: UInt64, from follower: UInt32) -> [UInt64] {
+            leader.receive(
+                .heartbeatResponse(
+                    term: leader.replica.term, accepted: true, sentAt: leader.now, round: round,
+                    match: .none), from: follower)
+            return leader.effects.readsReady.map(\.token)
+        }
+        leader.step(.read(token: 1))
+        #expect(asked() == [2, 3] && confirm(1, from: 3) == [1] && confirm(1, from: 2).isEmpty)
+        leader.step(.read(token: 2))
+        #expect(asked() == [3])
+        leader.now = leader.replica.deadline
+        leader.step(.tick)
+        #expect(asked() == [2, 3] && confirm(2, from: 2) == [2])
+        leader.step(.read(token: 3))
+        #expect(asked() == [2])
+    }
+
     @Test func quorumReadsAreBoundedAndRefusedOnStepDown() {
         var tuning = Tuning()
         tuning.quorumReadsMax = 2
