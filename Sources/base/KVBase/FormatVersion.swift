@@ -15,6 +15,8 @@ public enum FormatVersion: UInt8, Comparable, CaseIterable, Sendable {
     case seventh = 7
     case eighth = 8
 
+    /// The lowest format version at which daemons run: that of the latest release.
+    public static let lowest = FormatVersion.seventh
     /// The highest format version that this program supports.
     public static let highest = FormatVersion.eighth
 
