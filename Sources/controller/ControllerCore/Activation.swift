@@ -55,7 +55,7 @@ struct Activation: Sendable {
             transaction.comparisons.append(.init(key: StoreKey.cluster, modRevision: .none))
             transaction.put(StoreKey.cluster) { $0.write(cluster.clusterID) }
             transaction.put(cluster.ids)
-            if newCluster.security.number > 0, cluster.formatVersion >= .authentication {
+            if newCluster.security.number > 0 {
                 transaction.changes += authority.adoptInitial(newCluster.security)
             }
         }

@@ -71,8 +71,7 @@ extension Controller {
             case .configure(let name, let value):
                 try SettingChanges.configure(name, value, request, &records, &outbox)
             case .api(let change):
-                let transaction = try api.accept(
-                    change, formatVersion: records.formatVersion, wallClock: records.wallClock(now))
+                let transaction = try api.accept(change, wallClock: records.wallClock(now))
                 outbox.store(transaction, then: .api(api.tokens.accepted, request))
             case .colocation(let change):
                 try ColocationChanges.apply(change, request, &records, &outbox)

@@ -179,9 +179,8 @@ struct Outbox: Sendable {
     /// a change is never stored without its decision.
     ///
     /// `groups` lists all affected groups if there are several. `cause` is the audit log entry that caused the
-    /// decision, by default the entry set by `attributeDecisions`. `ago` is the event's age. `check` is stored as
-    /// fields, or as text below format version 6. The daemon's log gets the text only if the event's type or
-    /// `isKeyless` rules out that it quotes a key.
+    /// decision, by default the entry set by `attributeDecisions`. `ago` is the event's age. The daemon's log
+    /// gets the text only if the event's type or `isKeyless` rules out that it quotes a key.
     mutating func decide(
         _ text: String, event: ClusterEvent = .plain(.other),
         kind: Decision.Kind = .decision, nodes: [NodeID] = [],
@@ -199,19 +198,13 @@ struct Outbox: Sendable {
         var decision = Decision(
             number: log.next, at: clock - min(clock, ago.count / 1_000_000), nodes: nodes,
             group: group, operation: operation, shard: shard, text: text)
-        if cluster.formatVersion >= .decisionOrigins {
-            decision.kind = kind
-            decision.groups = Array(groups.prefix(Self.groupsReportedMax))
-            decision.table = table ?? cluster.tableName(shard, operation)
-            decision.cause = cause == 0 ? log.command : cause
-        }
-        if cluster.formatVersion >= .typedEvents {
-            decision.storedEvent = event
-            decision.links = links
-            decision.check = check
-        } else {
-            decision.text = fullText
-        }
+        decision.kind = kind
+        decision.groups = Array(groups.prefix(Self.groupsReportedMax))
+        decision.table = table ?? cluster.tableName(shard, operation)
+        decision.cause = cause == 0 ? log.command : cause
+        decision.storedEvent = event
+        decision.links = links
+        decision.check = check
         if let check { log.count(check) }
         log.add(decision)
     }
@@ -222,7 +215,7 @@ struct Outbox: Sendable {
         nodes: [NodeID] = [], groups: [GroupID] = [], in cluster: ClusterRecords
     ) {
         decide(
-            event.text(at: cluster.formatVersion) + detail, event: event, kind: kind, nodes: nodes,
+            event.text + detail, event: event, kind: kind, nodes: nodes,
             groups: groups, in: cluster)
     }
 

@@ -120,7 +120,7 @@ enum RuleScheduler {
     }
 
     /// Writes a rule's message about `subject` to the event log, unless it repeats a message that was logged recently.
-    static func logOnce(
+    private static func logOnce(
         _ rule: RuleName, _ subject: Refusals.Subject, _ text: String, nodes: [NodeID] = [],
         _ cluster: inout ClusterRecords, _ outbox: inout Outbox
     ) {

@@ -33,11 +33,12 @@ final class ClusterSimulation {
         var repeatedPerMille: UInt64 = 0
         /// Chunks in which a shard is copied.
         var chunks = 4
-        /// Leaders tell which followers they do not hear; those of 0.1 do not.
+        /// Leaders tell which followers they do not hear.
         var tellsSilence = true
         var tickInterval: Nanoseconds = .milliseconds(20)
         var beatInterval: Nanoseconds = .milliseconds(150)
-        /// A new cluster starts at the highest format version, and an older one upgrades. Otherwise it stays at 1.
+        /// A new cluster starts at the highest format version, and an older one upgrades. Otherwise it stays at
+        /// the lowest.
         var raisesLevels = true
         /// Nodes have a place for backups of the data.
         var backsUpData = false
@@ -101,7 +102,7 @@ final class ClusterSimulation {
     var archivedDigest: UInt64 = 7
     /// How long replicas work on a digest.
     var digestTime = Nanoseconds.zero
-    /// Nodes report neither copies nor digests, as earlier versions did.
+    /// Nodes report neither copies nor digests.
     var isSilentAboutMoves = false
     /// Nothing is copied.
     var holdsCopies = false
@@ -360,7 +361,7 @@ final class ClusterSimulation {
                 snapshot: isWarm ? store.snapshotWithoutShards : store.snapshot,
                 standby: isWarm ? store.standby : nil, lease: LeaseID(UInt64(life)),
                 clusterCandidate: random.next() | 1,
-                newCluster: NewCluster(formatVersion: options.raisesLevels ? .highest : .first),
+                newCluster: NewCluster(formatVersion: options.raisesLevels ? .highest : .lowest),
                 now: now)
         } catch {
             violations.append("controller did not start: \(error)")

@@ -20,7 +20,6 @@ struct SimulatedTraffic {
     var isWriting = false
     /// What every node reports.
     var vitals: NodeVitals?
-    var transactionalTables: [TableID] = []
     /// Whether a complete copy reports the bytes of these keys, rather than those of its chunks.
     var sizesCopies = false
     /// Whether keys are requested in order, so that leaders find no median.
@@ -119,8 +118,7 @@ struct SimulatedTraffic {
     func load(of groups: [GroupID], _ states: [GroupID: GroupShards])
         -> LoadReport
     {
-        var report = LoadReport(
-            groups: [], shards: [], vitals: vitals, transactionalTables: transactionalTables)
+        var report = LoadReport(groups: [], shards: [], vitals: vitals)
         for group in groups {
             let loads = Self.serving(states[group]).map { load(of: $0) }
             let rate = loads.reduce(0) { $0 + $1.operations }

@@ -12,10 +12,6 @@ private func token(_ name: String, hash: Bytes = [1], expiresAt: UInt64? = nil) 
 }
 
 @Suite struct APIStateTests {
-    private func bench(_ formatVersion: FormatVersion = .highest) throws -> ControllerBench {
-        try ControllerBench(newCluster: NewCluster(formatVersion: formatVersion))
-    }
-
     private func refusal(_ change: APIChange, _ bench: ControllerBench) -> ErrorCode? {
         let effects = bench.step(.operationRequest(RequestID(1), .api(change)))
         for case .operationResponse(_, .failure(let error)) in effects { return error.code }
@@ -23,7 +19,7 @@ private func token(_ name: String, hash: Bytes = [1], expiresAt: UInt64? = nil) 
     }
 
     @Test func aTokenIsValidFromItsCommitUntilItsExpiry() throws {
-        let (bench, created) = (try bench(), token("ci", expiresAt: 100))
+        let (bench, created) = (try ControllerBench(), token("ci", expiresAt: 100))
         bench.holdsStores = true
         #expect(refusal(.createToken(created), bench) == nil)
         #expect(bench.controller.api.tokens.token(withHash: [1], at: 99) == nil)
@@ -35,7 +31,7 @@ private func token(_ name: String, hash: Bytes = [1], expiresAt: UInt64? = nil) 
     }
 
     @Test func aTokenIsUnknownOnlyOnceItsRevocationIsDurable() throws {
-        let bench = try bench()
+        let bench = try ControllerBench()
         #expect(refusal(.createToken(token("ci")), bench) == nil)
         bench.holdsStores = true
         #expect(refusal(.revokeToken("ci"), bench) == nil)
@@ -46,7 +42,7 @@ private func token(_ name: String, hash: Bytes = [1], expiresAt: UInt64? = nil) 
     }
 
     @Test func tokensAreUniqueAndBounded() throws {
-        let bench = try bench()
+        let bench = try ControllerBench()
         #expect(refusal(.createToken(token("ci")), bench) == nil)
         #expect(refusal(.createToken(token("ci", hash: [2])), bench) == .refused)
         #expect(refusal(.createToken(token("other")), bench) == .refused)
@@ -56,14 +52,6 @@ private func token(_ name: String, hash: Bytes = [1], expiresAt: UInt64? = nil) 
         #expect(throws: DatabaseError.self) { try tokens.create(token("more", hash: [3])) }
     }
 
-    @Test func nothingIsStoredWhileARollbackIsPossible() throws {
-        let bench = try bench(.fifth)
-        #expect(refusal(.createToken(token("ci")), bench) == .refused)
-        #expect(refusal(.reserveKey("k", fingerprint: [1]), bench) == .refused)
-        #expect(bench.store.durable.apiTokens.isEmpty)
-        #expect(bench.store.durable.idempotencyRecords.isEmpty)
-    }
-
     @Test func aReservationIsNotConfirmedBeforeItIsDurable() throws {
         func answers(_ effects: [ControllerEffect]) -> [Bool] {
             effects.compactMap {
@@ -71,7 +59,7 @@ private func token(_ name: String, hash: Bytes = [1], expiresAt: UInt64? = nil) 
                 return (try? result.get()) != nil
             }
         }
-        let bench = try bench()
+        let bench = try ControllerBench()
         bench.holdsStores = true
         let change = APIChange.reserveKey("k", fingerprint: [1])
         #expect(answers(bench.step(.operationRequest(RequestID(1), .api(change)))).isEmpty)
@@ -79,7 +67,7 @@ private func token(_ name: String, hash: Bytes = [1], expiresAt: UInt64? = nil) 
     }
 
     @Test func theNextControllerKnowsEveryKey() throws {
-        let bench = try bench()
+        let bench = try ControllerBench()
         for key in ["open", "done", "released"] {
             #expect(refusal(.reserveKey(key, fingerprint: [1]), bench) == nil)
         }

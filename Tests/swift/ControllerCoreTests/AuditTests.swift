@@ -24,7 +24,7 @@ import Testing
         settings.auditEntriesMax = kept
         var controller = try Controller(
             settings: settings, snapshot: store.snapshot, lease: LeaseID(1),
-            clusterCandidate: 7, newCluster: NewCluster(formatVersion: .first), now: .origin)
+            clusterCandidate: 7, now: .origin)
         step(.start, &controller, &store)
         return controller
     }
@@ -139,7 +139,7 @@ import Testing
         #expect(throws: DatabaseError.self) { try AuditAnchor(text) }
     }
 
-    /// From level 3 on. What says nothing of it is as it always was, byte for byte.
+    /// An entry without a proven identity is encoded as release 0.1 stored it, byte for byte.
     @Test(arguments: [
         AuditEntry.Event.requested(arguments: "{}"),
         .answered(request: 3, isDone: false, text: "no"),

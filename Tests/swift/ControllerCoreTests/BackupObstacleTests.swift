@@ -9,9 +9,8 @@ import Testing
 @testable import ControllerKit
 
 @Suite struct BackupObstacleTests {
-    private static func obstacle(raisesLevels: Bool, backsUpData: Bool) -> String? {
+    private static func obstacle(backsUpData: Bool) -> String? {
         var options = ClusterSimulation.Options()
-        options.raisesLevels = raisesLevels
         options.backsUpData = backsUpData
         let simulation = ClusterSimulation(seed: 1, options)
         simulation.run(for: .seconds(12))
@@ -19,12 +18,7 @@ import Testing
     }
 
     @Test func isToldWhereControllersAloneKnowThePlace() {
-        #expect(Self.obstacle(raisesLevels: true, backsUpData: true) == nil)
-        #expect(
-            Golden.mismatch(Self.obstacle(raisesLevels: true, backsUpData: false), "no destination")
-                == nil)
-        #expect(
-            Golden.mismatch(
-                Self.obstacle(raisesLevels: false, backsUpData: true), "old format version") == nil)
+        #expect(Self.obstacle(backsUpData: true) == nil)
+        #expect(Golden.mismatch(Self.obstacle(backsUpData: false), "no destination") == nil)
     }
 }

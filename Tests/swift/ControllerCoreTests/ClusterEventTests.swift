@@ -7,121 +7,86 @@ import Testing
 @testable import ControllerCore
 @testable import ControllerKit
 
-/// An event, and the entry that release 0.3 stores for it.
+/// An event, and the text that precedes its own in a log entry.
 private struct Sample {
     let event: ClusterEvent
     let prefix: String
-    let sentence: String
-    var entry: Decision
 
-    /// `text` has a bar before and after the event's own sentence.
-    init(
-        _ event: ClusterEvent, _ text: String, nodes: UInt32 = 0, shard: UInt32 = 0,
-        kind: Decision.Kind = .decision
-    ) {
-        let parts = text.split(separator: "|", omittingEmptySubsequences: false).map(String.init)
-        self.event = event
-        (prefix, sentence) = (parts[0], parts[1])
-        entry = Decision(
-            number: 1, at: 2, nodes: (0..<nodes).map { NodeID($0 + 1) }, group: GroupID(1),
-            operation: text.hasPrefix("operation 7") ? OperationID(7) : .none,
-            shard: ShardID(shard), text: parts.joined())
-        entry.kind = kind
+    init(_ event: ClusterEvent, after prefix: String = "") {
+        (self.event, self.prefix) = (event, prefix)
     }
 
-    /// These sentences are a storage format: do not reword them.
     static let all = [
+        Sample(.nodeAdmitted(node: "n 1", id: NodeID(1), address: "h:1", isNew: true)),
+        Sample(.nodeAdmitted(node: "n1", id: NodeID(1), address: "h:1", isNew: false)),
+        Sample(.nodeSuspect(node: "n1", reason: "its connection broke")),
+        Sample(.nodeDown(node: "n1", silenceMs: 5_020)),
+        Sample(.nodeUp(node: "n1")),
+        Sample(.nodeRemoved(node: "n1", id: NodeID(1))),
+        Sample(.maintenanceStarted(node: "n1", duration: "1h")),
+        Sample(.maintenanceEnded(node: "n1", reason: "expired")),
+        Sample(.weightChanged(node: "n1", from: 10, to: 0)),
+        Sample(.settingChanged(name: "repair", from: "off", to: "auto", isDefault: true)),
         Sample(
-            .nodeAdmitted(node: "n 1", id: NodeID(1), address: "h:1", isNew: true),
-            "|admitted new node 1 n 1 at h:1| as a spare", nodes: 1),
-        Sample(
-            .nodeAdmitted(node: "n1", id: NodeID(1), address: "h:1", isNew: false),
-            "|admitted node 1 n1 at h:1|; it runs 2 now, was 1", nodes: 1),
-        Sample(
-            .nodeSuspect(node: "n1", reason: "its connection broke"),
-            "|n1 is suspect: its connection broke|", nodes: 1),
-        Sample(
-            .nodeDown(node: "n1", silenceMs: 5_020), "|n1 is down: no heartbeat for 5020 ms|",
-            nodes: 1),
-        Sample(.nodeUp(node: "n1"), "|n1 sends heartbeats again|, after 700 ms", nodes: 1),
-        Sample(
-            .nodeRemoved(node: "n1", id: NodeID(1)), "|n1 (node 1) is forgotten|: asked", nodes: 1),
-        Sample(
-            .maintenanceStarted(node: "n1", duration: "1h"), "|n1 is in maintenance for 1h|: asked",
-            nodes: 1),
-        Sample(
-            .maintenanceEnded(node: "n1", reason: "expired"),
-            "|the maintenance of n1 has ended: expired|", nodes: 1),
-        Sample(
-            .weightChanged(node: "n1", from: 10, to: 0),
-            "|the weight of n1 is 0 now, was 10: set by the operator|; more", nodes: 1),
-        Sample(
-            .settingChanged(name: "repair", from: "off", to: "auto", isDefault: true),
-            "|repair is auto, the default now, was off: set by the operator|"),
-        Sample(
-            .leadersChanged(from: "n1", reason: "it stepped down"),
-            "n2 leads group 1| instead of n1 (it stepped down)|; nobody served it for up to 9 ms",
-            nodes: 2),
+            .leadersChanged(from: "n1", reason: "it stepped down"), after: "n2 leads group 1"),
         Sample(
             .shardSplit(shard: ShardID(1), upper: ShardID(2), key: "a: b"),
-            "operation 7 is done: |shard 1 was cut at a: b: shard 2 has the keys from there on|",
-            shard: 1),
+            after: "operation 7 is done: "),
         Sample(
             .shardsMerged(shard: ShardID(1), upper: ShardID(2), key: "m"),
-            "operation 7 is done: |shard 1 has taken in shard 2|; to undo: kvctl split t --at m --to none",
-            shard: 1),
+            after: "operation 7 is done: "),
         Sample(
             .shardHandedOver(
                 shard: ShardID(1), from: GroupID(2), to: GroupID(1), epoch: Epoch(3),
-                isRollback: true),
-            "operation 7: |group 1 has taken shard 1 over from group 2 with epoch 3 and copies it back|",
-            shard: 1),
+                isRollback: true), after: "operation 7: "),
         Sample(
             .replicaReplaced(group: GroupID(1), from: "n1", to: "n2"),
-            "operation 7 is done: |n2 has taken over group 1 from n1|; the cancellation came too late",
-            nodes: 2),
+            after: "operation 7 is done: "),
         Sample(
             .replicaReplaced(group: GroupID(1), from: "n1", to: "n1"),
-            "operation 7 is done: |n1 has taken over group 1 again, with a new replica|", nodes: 2),
+            after: "operation 7 is done: "),
         Sample(
-            .replicaAdded(group: GroupID(1), node: "n1"),
-            "operation 7 is done: |group 1 has a replica on n1 now|, 2 of 3", nodes: 1),
+            .replicaAdded(group: GroupID(1), node: "n1"), after: "operation 7 is done: "),
         Sample(
             .quorumRecovered(group: GroupID(1), left: 1, wanted: 3, isQuorumTable: true),
-            "operation 7 is done: |group 1 goes on with 1 of 3 owners|, without n2, n3"),
+            after: "operation 7 is done: "),
         Sample(
-            .tableRestored(table: "orders"),
-            "operation 7 is done: |table orders is there|: 5 records"),
-        Sample(
-            .finding(code: "RK020", message: "n1 is down"), "|RK020: n1 is down|", kind: .finding),
-        Sample(
-            .alert(name: "KVNodeDown (instance h:1)", summary: "n1 is down"),
-            "|KVNodeDown (instance h:1): n1 is down|", kind: .alert),
+            .tableRestored(table: "orders"), after: "operation 7 is done: "),
+        Sample(.finding(code: "RK020", message: "n1 is down")),
+        Sample(.alert(name: "KVNodeDown (instance h:1)", summary: "n1 is down")),
     ]
 }
 
 @Suite struct ClusterEventTests {
-    @Test func releasedSentencesAreStillWrittenAndRead() {
-        for sample in Sample.all {
-            #expect(sample.event.text(at: .fifth) == sample.sentence)
-            #expect(sample.entry.event == sample.event, "\(sample.entry.text)")
-        }
-    }
+    private let text = "n1 is down: no heartbeat for 5020 ms"
 
-    @Test func aQuotedSentenceIsNotItsEvent() {
-        for sample in [
-            Sample(.plain(.refused), "refused node |x is suspect: y|", nodes: 1),
-            Sample(.plain(.other), "repair waits: |x is suspect: y|", nodes: 1),
-            Sample(.plain(.operationCancelled), "operation 7 is cancelled: |x leads group 1|"),
-        ] {
-            #expect(sample.entry.event == sample.event)
+    /// Release 0.1 stored an entry up to its text, and release 0.3 added its kind and origin.
+    @Test(arguments: [false, true])
+    func anEntryWithoutAnEventKeepsItsTextAndHasTheTypeOther(hasKind: Bool) throws {
+        var writer = ByteWriter()
+        for number: UInt64 in [1, 2] { writer.write(number) }
+        // A list of one node, then the group, the operation and the shard.
+        for number: UInt32 in [1, 1, 0, 0, 0] { writer.write(number) }
+        writer.write(text)
+        if hasKind {
+            writer.write(Decision.Kind.daemon.rawValue)
+            writer.write(UInt32(0))
+            writer.write("")
+            writer.write(UInt64(0))
         }
+        let read = try ByteReader.decode(writer.bytes) { (reader) throws(DatabaseError) in
+            try Decision(from: &reader)
+        }
+        #expect(read.text == text && read.event == .plain(.other))
+        #expect(read.nodes == [NodeID(1)] && read.kind == (hasKind ? .daemon : .decision))
     }
 
     @Test(arguments: [nil, DecisionCheck(id: 8, before: 1, expected: 2)])
     func aStoredEventDoesNotDependOnTheText(check: DecisionCheck?) throws {
         for event in Sample.all.map(\.event) + ClusterEvent.Plain.allCases.map(ClusterEvent.plain) {
-            var entry = Sample.all[0].entry
+            var entry = Decision(
+                number: 1, at: 2, nodes: [NodeID(1)], group: GroupID(1), operation: .none,
+                text: text)
             (entry.storedEvent, entry.check, entry.kind) = (event, check, .daemon)
             var writer = ByteWriter()
             entry.encode(into: &writer)
@@ -142,15 +107,12 @@ private struct Sample {
         }
     }
 
-    @Test(arguments: [FormatVersion.first, .third, .fifth, .sixth])
-    func anEventIsKnownAtEveryLevelAndStoredFromTheSixth(formatVersion: FormatVersion) throws {
+    @Test(arguments: [FormatVersion.lowest, .highest])
+    func anEventIsStoredWithItsType(formatVersion: FormatVersion) throws {
         let bench = try ControllerBench.threeNodes(formatVersion: formatVersion)
         bench.step(.connectionClosed(ConnectionID(1)))
-        let entry = try #require(
-            bench.store.durable.decisions.last {
-                if case .nodeSuspect("node-1", _) = $0.event { true } else { false }
-            })
-        #expect((entry.storedEvent != nil) == (formatVersion == .sixth))
+        let suspect = ClusterEvent.nodeSuspect(node: "node-1", reason: "its connection broke")
+        #expect(bench.store.events.contains(suspect))
     }
 }
 
@@ -159,7 +121,7 @@ private struct Sample {
         let lines = Sample.all.map { sample in
             let record = EventRecord(sample.event)
             let fields = record.fields.map(\.name).joined(separator: ", ")
-            return "\(record.type)(\(fields))\n    \(sample.prefix)\(sample.event.text(at: .sixth))"
+            return "\(record.type)(\(fields))\n    \(sample.prefix)\(sample.event.text)"
         }
         let plain = ClusterEvent.Plain.allCases.map(\.rawValue)
         #expect(try Golden.difference(lines + plain, from: "events.txt") == nil)

@@ -171,12 +171,4 @@ import Testing
         simulation.run(for: .seconds(5))
         #expect(merges.map(\.step) == [.done], log)
     }
-
-    @Test func theOriginIsNotStoredBelowFormatVersionSeven() throws {
-        let older = HotShardTests.cluster(seed: 92, .even(40, rate: 100))
-        older.controller?.records.formatUpgrade = FormatUpgrade(formatVersion: .sixth)
-        older.run(for: .seconds(45))
-        let history = try #require(older.store.durable.histories.first { $0.isCut })
-        #expect(!history.isCutAutomatically && history.home == .none)
-    }
 }

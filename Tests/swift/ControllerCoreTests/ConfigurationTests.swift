@@ -141,17 +141,17 @@ import Testing
         #expect(simulation.store.violations == [])
     }
 
-    /// A controller of release 0.4 may be the next to read the metadata.
     @Test(arguments: [
         ("release.after", "1h30m", "90m"), ("release.after", "5000000000ns", "5s"),
-        ("release.after", "60s", "60s"), ("merge.bytes", "1.5GiB", "1536MiB"),
+        ("release.after", "60s", "1m"), ("merge.bytes", "1.5GiB", "1536MiB"),
         ("split.bytes", "4Gi", "4GiB"), ("split.bytes", "5G", "5GB"),
     ])
-    func newSpellingsAreStoredInOldOnes(name: String, text: String, stored: String) throws {
+    func theNextControllerReadsEverySpelling(name: String, text: String, shown: String) throws {
         let bench = try ControllerBench()
         bench.step(.operationRequest(RequestID(1), .configure(name: name, value: text)))
-        #expect(bench.store.durable.settings.first { $0.name == name }?.value == stored)
-        #expect(RuntimeSettingText(name: name).request(text) == stored)
+        let next = try ControllerBench(store: bench.store)
+        let listed = try #require(next.controller.configuration.first { $0.name == name })
+        #expect(listed.value == shown && !listed.isDefault)
     }
 
     @Test func quotasTakeTheSameSizes() throws {

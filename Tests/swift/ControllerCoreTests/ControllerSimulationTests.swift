@@ -87,14 +87,6 @@ import ValueCore
         Self.expectConverged(simulation, "seed 1")
     }
 
-    @Test func tablesWithALevelForTheirWritesNeedTheFourthLevel() {
-        let request = TableRequest.create(
-            name: "t", partitioning: .range, engine: .lsm, replicas: nil, splitPoints: [],
-            ifMissing: false, acks: .leader)
-        #expect(TableRules.objection(to: request, splitBytesMax: 1, at: .third)?.code == .refused)
-        #expect(TableRules.objection(to: request, splitBytesMax: 1, at: .fourth) == nil)
-    }
-
     @Test func createsAndDropsTables() {
         let simulation = ClusterSimulation(seed: 2, ClusterSimulation.Options())
         simulation.run(for: .seconds(4))

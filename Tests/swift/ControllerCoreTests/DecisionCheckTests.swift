@@ -26,15 +26,14 @@ import Testing
         }
     }
 
-    @Test func belowLevelSixACheckIsOnlyText() throws {
-        let bench = try ControllerBench(newCluster: NewCluster(formatVersion: .fifth))
-        try #require(bench.controller.formatVersion < .sixth)
+    @Test func aCheckIsLoggedBesideItsTextAndCounted() throws {
+        let bench = try ControllerBench()
         var effects = ControllerEffects()
         bench.controller.withParts(into: &effects) { $1.decide("balanced", check: check, in: $0) }
         bench.step(.tick)
         let stored = try #require(bench.controller.storedDecisions.last)
-        #expect(stored.check == nil)
-        #expect(Golden.mismatch(stored.text, "check in text") == nil)
+        #expect(stored.check == check && stored.text == "balanced")
+        #expect(Golden.mismatch(stored.fullText, "check in text") == nil)
         #expect([.met, .missed].map(bench.controller.checkCount) == [1, 0])
     }
 }

@@ -12,9 +12,9 @@ import Testing
 
 @Suite(.simulation) struct DecommissionTests {
     /// Two groups on node-1 to node-3, and spares from node-4 to node-6.
-    private func cluster(isFinalized: Bool = true) -> ClusterSimulation {
+    private func cluster() -> ClusterSimulation {
         var options = ClusterSimulation.Options()
-        (options.spares, options.raisesLevels) = (3, isFinalized)
+        options.spares = 3
         let simulation = ClusterSimulation(seed: 10, options)
         simulation.run(for: ClusterSimulation.upgradeTime + .seconds(4))
         return simulation
@@ -180,11 +180,5 @@ import Testing
         }
         #expect(decommissions(simulation).isEmpty)
         expectRestored(simulation, "refused")
-    }
-
-    @Test func needsFormatVersion7() {
-        let simulation = cluster(isFinalized: false)
-        simulation.operate(1, leaving)
-        #expect(simulation.refusal(1).contains("need format version 7"))
     }
 }

@@ -67,7 +67,6 @@ import Testing
     @Test func aGroupThatFitsNowhereGivesHalfAway() {
         let cluster = FillingCluster(
             nodes: 6, room: 3 << 30, records: 300 << 30, elsewhere: 400 << 30)
-        cluster.simulation.controller?.records.formatUpgrade = FormatUpgrade(formatVersion: .sixth)
         cluster.simulation.operate(1, .configure(name: "split.bytes", value: "1TiB"))
         cluster.run(seconds: 60, growth: 32 << 20)
         #expect(

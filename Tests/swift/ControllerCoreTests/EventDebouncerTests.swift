@@ -11,8 +11,8 @@ import Testing
 @Suite struct EventDebouncerTests {
     typealias Bench = ControllerBench
 
-    private static func bench(_ formatVersion: FormatVersion = .third) throws -> Bench {
-        let bench = try Bench.threeNodes(formatVersion: formatVersion)
+    private static func bench() throws -> Bench {
+        let bench = try Bench.threeNodes()
         bench.step(.clock(1_000_000))
         return bench
     }
@@ -57,9 +57,8 @@ import Testing
         #expect(suspect?.groups == [GroupID(1)] && suspect?.kind == .daemon)
     }
 
-    @Test(arguments: [FormatVersion.second, .third])
-    func theNextControllerTellsOfTheReturnOfALostNodeOnly(formatVersion: FormatVersion) throws {
-        var bench = try Self.bench(formatVersion)
+    @Test func theNextControllerTellsOfTheReturnOfALostNodeOnly() throws {
+        var bench = try Self.bench()
         Self.beat(bench, for: .seconds(6))
         for wanted in [[[NodeID(1)]], []] {
             let known = bench.store.durable.decisions.count
@@ -72,18 +71,6 @@ import Testing
             let told = bench.store.durable.decisions.dropFirst(known)
             #expect(told.filter { $0.text.hasPrefix("admitted") }.map(\.nodes) == wanted)
         }
-    }
-
-    @Test func olderControllersCanReadWhatIsToldBelowLevelThree() throws {
-        let bench = try Self.bench(.second)
-        bench.step(.connectionClosed(ConnectionID(1)))
-        Self.beat(bench, for: .milliseconds(1_300))
-        let told = bench.store.durable.decisions.filter { $0.leaderChange?.from == "node-1" }
-        #expect(told.map(\.kind) == [.decision] && told.map(\.group) == [GroupID(1)])
-        #expect(
-            bench.store.durable.decisions.allSatisfy {
-                $0.groups.isEmpty && $0.table.isEmpty && $0.cause == 0
-            })
     }
 
     @Test func aLeaderThatComesBackIsToldOfAsTheSame() throws {
@@ -207,9 +194,8 @@ import Testing
         EventLinks(primary: [.init("node", name)])
     }
 
-    @Test(arguments: [FormatVersion.fifth, .sixth])
-    func theNextControllerDoesNotLogAnOpenFindingAgain(formatVersion: FormatVersion) throws {
-        let bench = try Self.bench(formatVersion)
+    @Test func theNextControllerDoesNotLogAnOpenFindingAgain() throws {
+        let bench = try Self.bench()
         let links = EventLinks(
             primary: [.init("node", "x")], related: [.init("table", "a"), .init("table", "b")])
         var finding = ObservedFinding(code: "RK020", text: "x is down for 5 s", links: links)
@@ -217,14 +203,27 @@ import Testing
         bench.now = bench.now + .seconds(10)
         bench.step(.findings([finding]))
         let logged = try #require(Self.told(bench, .finding).first)
-        #expect(logged.links == (formatVersion == .sixth ? links : nil))
+        #expect(logged.links == links)
         var next = FindingChanges(bench.store.durable.decisions)
-        finding.text = formatVersion == .sixth ? "reworded" : "x is down for 9 s"
+        finding.text = "reworded"
         for seconds: UInt64 in [0, 20, 40] {
             #expect(
                 next.changesToLog(of: [finding], next: 9, now: .origin + .seconds(seconds)) == [])
             (finding.text, finding.links) = ("reworded again", Self.about("x"))
         }
+    }
+
+    @Test func aFindingThatWasStoredWithoutLinksIsLoggedAgain() {
+        let event = ClusterEvent.finding(code: "RK020", message: "x is down")
+        var stored = Decision(
+            number: 1, at: 2, nodes: [], group: .none, operation: .none, text: event.text)
+        (stored.kind, stored.storedEvent) = (.finding, event)
+        var changes = FindingChanges([stored])
+        let finding = ObservedFinding(code: "RK020", text: "x is down", links: Self.about("x"))
+        #expect(changes.changesToLog(of: [finding], next: 2, now: .origin) == [])
+        #expect(
+            changes.changesToLog(of: [finding], next: 2, now: .origin + .seconds(10))
+                == [.found(event, finding.links)])
     }
 
     @Test func findingsAreToldOnceTheyHaveLasted() throws {
@@ -259,7 +258,7 @@ import Testing
         #expect(next.changesToLog(of: [], next: 9, now: later) == [])
         #expect(
             next.changesToLog(of: [], next: 9, now: later + .seconds(10)) == [
-                .resolved(found.event, found.links, loggedAs: found.number)
+                .resolved(found.event, Self.about("x"), loggedAs: found.number)
             ])
         find(40, nil)
         find(51, nil)

@@ -14,7 +14,6 @@ extension SimulatedStore {
     }
 
     /// Plain entries outside operations, except the first, which is the controller's activation.
-    /// Below format version 6 only their text tells them apart.
     func notices(group: GroupID? = nil) -> [String] {
         texts { entry in
             guard case .plain = entry.event, entry.number > 1 else { return false }

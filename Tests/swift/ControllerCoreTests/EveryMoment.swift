@@ -74,8 +74,8 @@ enum EveryMoment {
 }
 
 extension ClusterSimulation {
-    /// How long a cluster takes to reach the highest format version: each version takes a second.
-    static let upgradeTime = Nanoseconds.seconds(UInt64(FormatVersion.allCases.count))
+    /// Enough time for a cluster to start and to finalize the highest format version.
+    static let upgradeTime = Nanoseconds.seconds(8)
 
     /// Why the operation asked for with `number` was refused.
     func refusal(_ number: UInt64) -> String {

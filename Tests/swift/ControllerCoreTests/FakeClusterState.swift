@@ -47,7 +47,7 @@ struct FakeClusterState {
             nodes.add(node, now: Self.start)
             let admission = Admission(
                 connection: ConnectionID(UInt64(number)), incarnation: 1, version: "",
-                formatVersions: .first, record: node, isNew: true)
+                formatVersions: .supported(), record: node, isNew: true)
             nodes.connect(admission, now: Self.start)
             nodes.update(node.id) { $0.hasReported = true }
         }

@@ -17,7 +17,6 @@ private final class GrayCluster {
     var stalled: [UInt32: UInt32] = [:]
     var logDelay: [UInt32: UInt64] = [:]
     var loopDelay = Nanoseconds.zero
-    /// Nodes of 0.3 do not.
     var reportsVitals = true
     /// The stall of whichever node leads.
     var leaderStall: UInt32 = 0
@@ -110,14 +109,12 @@ private final class GrayCluster {
     }
 
     func changeController() throws {
-        let formatUpgrade = bench.controller.formatUpgrade
         bench.controller = try Controller(
             settings: bench.controller.settings, snapshot: bench.store.snapshot, lease: LeaseID(2),
             clusterCandidate: 0xC2, now: bench.now)
         step(.start)
         step(.clock(1_800_000_000_000))
         for node: UInt32 in 1...4 { register(node) }
-        bench.controller.records.formatUpgrade = formatUpgrade
         run(seconds: 3)
     }
 
@@ -495,7 +492,6 @@ private final class GrayCluster {
 
     @Test func aNetworkProbationSurvivesAFailoverAndThenEnds() throws {
         let cluster = try GrayCluster()
-        cluster.bench.controller.records.formatUpgrade = FormatUpgrade(formatVersion: .seventh)
         for _ in 0..<2 { cluster.flap(3) }
         try cluster.changeController()
         #expect(try cluster.node(3).probation.isActive)
@@ -527,7 +523,6 @@ private final class GrayCluster {
 
     @Test func probationGrowsAcrossChangesOfController() throws {
         let cluster = try GrayCluster()
-        cluster.bench.controller.records.formatUpgrade = FormatUpgrade(formatVersion: .sixth)
         for crashes in 1...5 {
             cluster.restart([3])
             try cluster.changeController()
@@ -538,14 +533,6 @@ private final class GrayCluster {
         cluster.run(seconds: 10)
         #expect(cluster.replacement?.old.node == NodeID(3), cluster.log)
         cluster.request(.endProbation(node: "node-3"))
-        #expect(cluster.bench.store.durable.probations.isEmpty)
-    }
-
-    @Test func probationIsNotStoredWhileARollbackIsPossible() throws {
-        let cluster = try GrayCluster()
-        cluster.bench.controller.records.formatUpgrade = FormatUpgrade(formatVersion: .fifth)
-        for _ in 0..<2 { cluster.restart([3]) }
-        #expect(try cluster.node(3).probation.isActive)
         #expect(cluster.bench.store.durable.probations.isEmpty)
     }
 

@@ -115,8 +115,9 @@ import Testing
 
     /// Disks of 1 TiB, and 600 GiB in the only shard of group 1.
     private func largeGroup(mode: String) -> ClusterSimulation {
-        let simulation = Base.cluster(seed: 2)
-        simulation.controller?.records.formatUpgrade = FormatUpgrade(formatVersion: .sixth)
+        var options = Base.options()
+        options.settings.allowsHandovers = false
+        let simulation = Base.cluster(seed: 2, options)
         simulation.operate(1, .configure(name: "split.bytes", value: "1TiB"))
         simulation.operate(2, .configure(name: "split.large", value: mode))
         for index in simulation.nodes.indices { simulation.faults[index].freeBytes = 1_000 << 30 }
@@ -156,7 +157,6 @@ import Testing
     /// Shard 1 is written in key order. It has 20 records of 1 GiB at first, and then each of `counts`.
     private func orderedWrites(counts: [Int], mode: String = "auto") -> ClusterSimulation {
         let simulation = Base.cluster(seed: 2)
-        simulation.controller?.records.formatUpgrade = FormatUpgrade(formatVersion: .seventh)
         simulation.operate(1, .configure(name: "split.large", value: mode))
         for index in simulation.nodes.indices { simulation.faults[index].freeBytes = 1_000 << 30 }
         simulation.run(for: .seconds(1))
@@ -182,7 +182,6 @@ import Testing
         var options = Base.options()
         options.settings.groupsInitial = 4
         let simulation = Base.cluster(seed: 2, options)
-        simulation.controller?.records.formatUpgrade = FormatUpgrade(formatVersion: .seventh)
         for index in simulation.nodes.indices { simulation.faults[index].freeBytes = 1_000 << 30 }
         simulation.run(for: .seconds(1))
         // The appended records are empty, so that the size of the first target does not show its tail.
@@ -213,8 +212,8 @@ import Testing
     func aFormerCopyWaitsForAMemberThatMissedTheMove(hasMissed: Bool) throws {
         var options = Base.options()
         options.settings.releaseAfter = .seconds(2)
+        options.settings.allowsHandovers = false
         let simulation = Base.cluster(seed: 3, options)
-        simulation.controller?.records.formatUpgrade = FormatUpgrade(formatVersion: .sixth)
         let leader = try #require(simulation.nodes.firstIndex { $0.leads.contains(GroupID(2)) })
         if hasMissed { simulation.crash(node: leader) }
         simulation.run(for: .seconds(2))

@@ -182,15 +182,4 @@ import Testing
         #expect(
             Golden.mismatch(simulation.store.durable.operations.first?.outcome, "withdrawn") == nil)
     }
-
-    @Test func belowLevelSixATransferIsOnlySuggested() throws {
-        let simulation = cluster(groups: 1, .firstFormat)
-        try #require(try #require(simulation.controller).formatVersion < .sixth)
-        let followers = propose(in: simulation, mode: "propose")
-        #expect(simulation.leader(of: group) != followers[0].id)
-        #expect(simulation.store.durable.operations.isEmpty)
-        #expect(
-            simulation.store.durable.decisions.count { $0.text.hasPrefix("rebalance suggests") }
-                == 1)
-    }
 }

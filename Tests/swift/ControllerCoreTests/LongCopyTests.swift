@@ -85,30 +85,28 @@ private final class CopyBench {
 }
 
 @Suite struct LongCopyTests {
-    @Test(arguments: [FormatVersion.fifth, .sixth])
-    func aPauseReachesTheLeaderAndDoesNotTimeOut(formatVersion: FormatVersion) throws {
-        let cluster = try CopyBench(formatVersion: formatVersion)
+    @Test func aPauseReachesTheLeaderAndDoesNotTimeOut() throws {
+        let cluster = try CopyBench()
         let hold = NodeCommand.Action.pauseSnapshot(GroupID(1), ReplicaID(4))
         cluster.ask(.pause(OperationID(1)))
         let holds = cluster.pass(60).count { $0 == hold }
-        #expect(holds == (formatVersion == .sixth ? 60 : 0))
+        #expect(holds == 60)
         cluster.ask(.resume(OperationID(1)))
         #expect(!cluster.pass(20).contains(hold))
         #expect(cluster.step == .catchingUp)
     }
 
-    @Test(arguments: [FormatVersion.fifth, .sixth])
-    func aNewReplicaIsToldItsHealthySources(formatVersion: FormatVersion) throws {
-        let cluster = try CopyBench(formatVersion: formatVersion)
+    @Test func aNewReplicaIsToldItsHealthySources() throws {
+        let cluster = try CopyBench()
         func sources(after seconds: Int) -> [UInt32]? {
             cluster.pass(seconds).compactMap { action -> [UInt32]? in
                 guard case .snapshotSources(_, _, let nodes) = action else { return nil }
                 return nodes.map(\.rawValue).sorted()
             }.last
         }
-        #expect(sources(after: 2) == (formatVersion == .sixth ? [1, 2] : nil))
+        #expect(sources(after: 2) == [1, 2])
         cluster.silent = [2]
-        #expect(sources(after: 10) == (formatVersion == .sixth ? [1] : nil))
+        #expect(sources(after: 10) == [1])
     }
 
     @Test func theOnlySpareMayReboot() throws {
@@ -202,7 +200,7 @@ private final class CopyBench {
     /// A few entries may stand for gigabytes of a moved shard.
     @Test func aLearnerThatLacksOldEntriesDoesNotVote() throws {
         // These nodes compute no digests.
-        let cluster = try CopyBench(formatVersion: .seventh)
+        let cluster = try CopyBench(formatVersion: .lowest)
         cluster.learner = (5, nil)
         cluster.pass(5)
         #expect(cluster.step == .catchingUp)

@@ -376,17 +376,19 @@ extension MetadataRecovery.Request {
                 "no upgrade is under way")
             return formatUpgrade.formatVersion
         }
+        let (lowest, highest) = (FormatVersion.lowest.rawValue, FormatVersion.highest.rawValue)
         let closing = MetadataRecord(
             key: FormatUpgrade.closingKey, value: Bytes("7".utf8), createRevision: Revision(1),
             modRevision: Revision(1), lease: .none)
-        #expect(try level(older.records + [closing], of: 1) == .first)
-        #expect(try level(older.records, of: 2) == .second)
-        let mark = FormatVersionMarker(formatVersion: 2, version: "0.2.0")
+        #expect(try level(older.records + [closing], of: lowest) == .lowest)
+        #expect(try level(older.records, of: highest) == .highest)
+        let mark = FormatVersionMarker(formatVersion: highest, version: "0.6.0")
         let raised = MetadataRecord(
             key: FormatVersionMarker.key, value: mark.encode(), createRevision: Revision(1),
             modRevision: Revision(1), lease: .none)
-        #expect(try level(older.records + [raised], of: 1) == .second)
-        #expect(try level(older.records, of: FormatVersion.highest.rawValue + 1) == nil)
+        let unmarked = older.records.filter { $0.key != raised.key }
+        #expect(try level(unmarked + [raised], of: lowest) == .highest)
+        #expect(try level(older.records, of: highest + 1) == nil)
     }
 
     @Test func aGroupThatIsNotHeardIsSaidAndKept() throws {

@@ -30,14 +30,8 @@ public struct APIState: Sendable {
 
     /// Validates the change, applies it in memory, and returns the transaction that stores it.
     mutating func accept(
-        _ change: APIChange, formatVersion: FormatVersion, wallClock: UInt64
+        _ change: APIChange, wallClock: UInt64
     ) throws(DatabaseError) -> MetadataTransaction {
-        guard formatVersion >= .apiTokens else {
-            throw DatabaseError(
-                .refused,
-                "API tokens and idempotency keys need format version 6, but the cluster is at "
-                    + "\(formatVersion.rawValue); see: kvctl upgrade status")
-        }
         var transaction = MetadataTransaction()
         switch change {
         case .createToken(let token):

@@ -21,11 +21,8 @@ extension ClusterRecords: BackupCluster {
     /// Whether any node is configured to upload changes to a data backup.
     public var hasDataBackup: Bool { nodes.elements.contains { $0.backup != nil } }
 
-    /// The time between uploads. Below format version 6, nodes always upload every second.
-    public var dataBackupInterval: Nanoseconds {
-        formatVersion >= .backupDestinations
-            ? runtime.time(.dataBackupInterval) : UploadSchedule.intervalMin
-    }
+    /// The time between uploads.
+    public var dataBackupInterval: Nanoseconds { runtime.time(.dataBackupInterval) }
 
     /// The recovery point objective. A group whose backup lags by more than this is late.
     public var dataBackupLagMax: Nanoseconds {
@@ -33,16 +30,9 @@ extension ClusterRecords: BackupCluster {
             DataBackup.lagMax.count + dataBackupInterval.count - UploadSchedule.intervalMin.count)
     }
 
-    /// The error that explains why no data backup is being written: the format version is too low, or no node has a
-    /// backup destination. Otherwise nil.
+    /// The error that explains why no data backup is being written, or nil if a node has a backup destination.
     public var dataBackupObstacle: DatabaseError? {
-        guard formatVersion >= .dataBackup else {
-            return DatabaseError(
-                .refused,
-                "data backups need format version 4, but the cluster is at \(formatVersion.rawValue): see "
-                    + "kvctl upgrade status")
-        }
-        return hasDataBackup
+        hasDataBackup
             ? nil
             : DatabaseError(
                 .refused,
@@ -67,12 +57,6 @@ extension ClusterRecords: BackupCluster {
             holes.filter { !$0.isCut }.map { $0.known.time + DataBackup.arrivalMax }.max() ?? 0
         return (arrival - min(arrival, clock)) / 1_000_000_000
             + (secondsToCopy(shardBytes: most) ?? most / DataBackup.copyBytesPerSecondMin)
-    }
-
-    /// Throws if the cluster's format version is too low for data backups, because older controllers could not read the
-    /// records of such operations.
-    func expectDataBackups() throws(DatabaseError) {
-        if formatVersion < .dataBackup, let obstacle = dataBackupObstacle { throw obstacle }
     }
 
     /// Returns each Raft group's commit position from a leader's report received after `start`, and as `silent` the

@@ -28,8 +28,7 @@ enum UploadScheduler {
     static func assignUploads(_ cluster: inout ClusterRecords, _ outbox: inout Outbox) {
         let now = cluster.now
         // A newly active controller first learns the existing assignments.
-        guard now >= cluster.dataBackup.assignAt, cluster.formatVersion >= .dataBackup,
-            cluster.hasDataBackup,
+        guard now >= cluster.dataBackup.assignAt, cluster.hasDataBackup,
             now - cluster.activeSince >= cluster.settings.takeOverGrace
         else { return }
         cluster.dataBackup.assignAt = now + assignmentInterval
@@ -127,7 +126,7 @@ enum UploadScheduler {
     static func renewPages(
         of holes: [BackupHole], _ cluster: ClusterRecords, _ outbox: inout Outbox
     ) {
-        guard outbox.isActive, cluster.formatVersion >= .dataBackup else { return }
+        guard outbox.isActive else { return }
         for hole in holes where hole.table.isStream {
             let id = GroupID(stream: hole.table)
             guard let backup = cluster.dataBackup[id], !backup.isAway,

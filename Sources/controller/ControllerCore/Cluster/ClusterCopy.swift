@@ -58,10 +58,7 @@ public struct ClusterCopy: Hashable, Sendable {
     public init(of controller: Controller, _ records: [MetadataRecord], now: Instant) {
         at = controller.records.wallClock(now)
         revision = controller.revision
-        var settings = controller.settings
-        // Below format version 7 the setting has no effect, and an older kvctl cannot read it.
-        if controller.formatVersion < .handovers { settings.allowsHandovers = true }
-        self.settings = settings
+        settings = controller.settings
         self.records = records.filter { record in
             Self.keys.contains(record.key)
                 || Self.prefixes.contains { record.key.starts(with: $0) }
@@ -184,9 +181,6 @@ extension ClusterRecords {
             let id = node.record.id
             let own = reported[id] ?? ([], [], [])
             let led = node.groups.filter { groups[$0]?.leader.node == id }
-            let transactional = own.loads.compactMap { shards[$0.shard]?.table }.filter {
-                loads.transactionalTables.contains($0, now: now)
-            }
             return ClusterCopy.Member(
                 registration: NodeRegistration(
                     node: id, cluster: clusterID, incarnation: node.incarnation,
@@ -198,8 +192,7 @@ extension ClusterRecords {
                     mapRevision: node.mapRevision, loopDelay: node.loopDelay, disks: node.disks,
                     replicas: reports(of: node), shards: own.sizes,
                     load: LoadReport(
-                        groups: led.compactMap { loads.groups[$0] }, shards: own.loads,
-                        transactionalTables: transactional),
+                        groups: led.compactMap { loads.groups[$0] }, shards: own.loads),
                     copies: own.copies, marked: node.marked,
                     silentFollowers: node.silentFollowers))
         }

@@ -15,18 +15,14 @@ extension ClusterRecords {
     /// The retention period of the data backup.
     public var dataBackupKeep: Nanoseconds { runtime.time(.dataBackupKeep) }
 
-    /// The setting `copy.rate` in bytes per second; nil if it is off, or if the cluster's format version is too low for
-    /// it.
-    public var copyRateLimit: UInt64? {
-        formatVersion >= .copyRateLimit ? runtime.explicit(.copyRate) : nil
-    }
+    /// The setting `copy.rate` in bytes per second; nil if it is off.
+    public var copyRateLimit: UInt64? { runtime.explicit(.copyRate) }
 
-    /// The settings `program.time` and `program.memory`; nil if both have their defaults, or if the cluster's format
-    /// version is too low for them.
+    /// The settings `program.time` and `program.memory`; nil if both have their defaults.
     public var programLimits: ProgramLimits? {
         let limits = ProgramLimits(
             cpuTime: runtime.time(.programTime), memoryBytes: Int(runtime[.programMemory]))
-        return formatVersion >= .longPrograms && limits != .standard ? limits : nil
+        return limits != .standard ? limits : nil
     }
 
     /// The longest time that any rule waits before it reacts to a failure or to load.
@@ -69,17 +65,6 @@ extension ClusterRecords {
     /// The cluster's finalized format version. Nothing is stored in the format of a higher version.
     public var formatVersion: FormatVersion { formatUpgrade.formatVersion }
 
-    /// Throws `.refused` if the cluster's format version is below `version`. `features` names what needs that version
-    /// in the error message, as a plural such as "quotas".
-    func requireFormatVersion(_ version: FormatVersion, for features: String) throws(DatabaseError)
-    {
-        guard formatVersion < version else { return }
-        throw DatabaseError(
-            .refused,
-            "\(features) need format version \(version.rawValue), but the cluster is at "
-                + "\(formatVersion.rawValue): see kvctl upgrade status")
-    }
-
     /// Whether an operator has put the format upgrade on hold, even if that setting is not durable yet.
     public var isUpgradeHeld: Bool { configured[.upgradeHold] != 0 }
 
@@ -98,8 +83,4 @@ extension ClusterRecords {
                 )
             } + otherDaemons.filter { $0.kind == .router }
     }
-
-    /// Whether the cluster map includes tables that are still being created. A table's name is reserved by a record in
-    /// `_keys`, and readers of that record must be able to look up the table.
-    var showsNewTables: Bool { formatVersion >= .loggedUpdates }
 }

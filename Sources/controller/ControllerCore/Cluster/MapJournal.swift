@@ -54,9 +54,9 @@ extension ClusterRecords {
             pieces.add(.group(group.stored.shown), take)
             if group.leader.term != .none { pieces.add(.leader(group.leader), take) }
         }
-        let visible = tables.elements.filter {
-            $0.state == .active || $0.state == .creating && showsNewTables
-        }
+        // A table's name is reserved by a record in `_keys`, and readers of that record must be able to look up the
+        // table while it is being created.
+        let visible = tables.elements.filter { $0.state == .active || $0.state == .creating }
         let all = tables.elements.allSatisfy { $0.state == .active }
         if scope == .whole {
             for shard in shards.elements where all || tables[shard.table]?.state == .active {

@@ -6,8 +6,8 @@ struct StoredTimer: Sendable {
     /// The current time on the monotonic clock and on the wall clock.
     struct Reading: Sendable {
         var now: Instant
-        /// The wall clock in milliseconds since 1970. It is nil if the time is unknown or the format version stores no
-        /// timers; a timer started then is not stored, and does not survive a failover.
+        /// The wall clock in milliseconds since 1970. It is nil if the time is unknown; a timer started then is
+        /// not stored, and does not survive a failover.
         var wallClock: UInt64?
     }
 
@@ -54,8 +54,6 @@ struct StoredTimer: Sendable {
 
 extension ClusterView {
     var timerReading: StoredTimer.Reading {
-        .init(
-            now: now,
-            wallClock: formatVersion >= .storedTimers && clock != nil ? wallClock(now) : nil)
+        .init(now: now, wallClock: clock != nil ? wallClock(now) : nil)
     }
 }

@@ -23,7 +23,6 @@ enum ColocationChanges {
     static func observe(
         _ links: [TransactionLink], _ cluster: inout ClusterRecords, _ outbox: inout Outbox
     ) {
-        guard cluster.formatVersion >= .colocation else { return }
         var changed = SortedRecords<TableID, Table>()
         var decisions = 0
         for link in links {
@@ -69,7 +68,6 @@ enum ColocationChanges {
         _ change: ColocationChange, _ request: RequestID, _ cluster: inout ClusterRecords,
         _ outbox: inout Outbox
     ) throws(DatabaseError) {
-        try cluster.requireFormatVersion(.colocation, for: "colocation and transaction scopes")
         var records: [Table]
         let text: String
         switch change {

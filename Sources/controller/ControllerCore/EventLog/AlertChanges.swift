@@ -42,8 +42,7 @@ struct AlertChanges: Sendable {
     mutating func changesToLog(of alerts: [Alert], next: UInt64) -> [FindingChanges.News] {
         var news: [FindingChanges.News] = []
         for alert in alerts {
-            // Below format version 6 the stored name ends at the first ": ", which labels may
-            // contain too.
+            // The stored name identifies the alert, so it must be spelled as controllers of release 0.5 spell it.
             let name = alert.name.replacing(": ", with: ":\u{A0}")
             let event = ClusterEvent.alert(name: name, summary: alert.summary)
             if alert.isFiring, loggedAs[name] == nil, loggedAs.count < Self.countMax {

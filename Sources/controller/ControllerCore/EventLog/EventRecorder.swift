@@ -59,12 +59,10 @@ struct EventRecorder: Sendable {
         for one in news {
             switch one {
             case .found(let event, let links):
-                outbox.decide(
-                    event.text(at: cluster.formatVersion), event: event, kind: kind, links: links,
-                    in: cluster)
+                outbox.decide(event.text, event: event, kind: kind, links: links, in: cluster)
             case .resolved(let event, let links, let cause):
                 outbox.decide(
-                    "resolved: \(event.text(at: cluster.formatVersion))", event: .plain(.resolved),
+                    "resolved: \(event.text)", event: .plain(.resolved),
                     kind: .relief, cause: cause, links: links, in: cluster)
             }
         }

@@ -18,20 +18,18 @@ public struct ObservedFinding: Hashable, Sendable {
 
 struct FindingChanges: Sendable {
     enum News: Hashable, Sendable {
-        case found(ClusterEvent, EventLinks?)
+        case found(ClusterEvent, EventLinks)
         /// A finding or alert was resolved. `loggedAs` is the number of the log entry that reported it.
-        case resolved(ClusterEvent, EventLinks?, loggedAs: UInt64)
+        case resolved(ClusterEvent, EventLinks, loggedAs: UInt64)
     }
 
-    private enum Identity: Hashable, Sendable {
-        case linked(code: String, [EventLinks.Link])
-        /// A finding that an earlier controller logged without its subjects (links). Its text identifies it.
-        case legacy(code: String, String)
+    private struct Identity: Hashable, Sendable {
+        var code: String
+        var subjects: [EventLinks.Link]
     }
 
     private struct Known: Sendable {
-        var identity: Identity
-        var links: EventLinks?
+        var links: EventLinks
         var code: String
         var text: String
         /// Whether the finding is currently present. `since` is when that last changed.
@@ -42,6 +40,8 @@ struct FindingChanges: Sendable {
         /// Whether the finding was logged earlier, and then logged as resolved.
         var wasResolved = false
         var throttle = LogThrottle(longest: .seconds(600))
+
+        var identity: Identity { Identity(code: code, subjects: links.primary) }
     }
 
     private static let patience = Nanoseconds.seconds(10)
@@ -55,17 +55,15 @@ struct FindingChanges: Sendable {
 
     private var known: [Known] = []
 
-    /// Resumes from the decision log of earlier controllers, so that no finding is logged twice.
+    /// Resumes from the decision log of earlier controllers, so that no finding is logged twice. An entry
+    /// that was stored without links cannot be matched with a finding, and is ignored.
     init(_ decisions: [Decision]) {
         let over = Set(decisions.filter { $0.kind == .relief }.map(\.cause))
         for decision in decisions where decision.kind == .finding && !over.contains(decision.number)
         {
-            guard case .finding(let code, let text) = decision.event else { continue }
-            let identity =
-                decision.links.map { Identity.linked(code: code, $0.primary) }
-                ?? Identity.legacy(code: code, LegacyEvents.identity(ofFinding: text))
-            var one = Known(
-                identity: identity, links: decision.links, code: code, text: text, since: .origin)
+            guard case .finding(let code, let text) = decision.event, let links = decision.links
+            else { continue }
+            var one = Known(links: links, code: code, text: text, since: .origin)
             one.loggedAs = decision.number
             known.append(one)
         }
@@ -84,18 +82,9 @@ struct FindingChanges: Sendable {
             if one.isPresent || one.loggedAs != 0 { counts[one.code, default: (0, 0)].open += 1 }
         }
         var found: Set<Int> = []
-        let legacyCodes = Set(known.filter { $0.links == nil }.map(\.code))
         for finding in findings {
             let text = finding.text
-            let identity = Identity.linked(code: finding.code, finding.links.primary)
-            if indexes[identity] == nil, legacyCodes.contains(finding.code),
-                let index = indexes.removeValue(
-                    forKey: .legacy(code: finding.code, LegacyEvents.identity(ofFinding: text)))
-            {
-                known[index].identity = identity
-                known[index].links = finding.links
-                indexes[identity] = index
-            }
+            let identity = Identity(code: finding.code, subjects: finding.links.primary)
             let (open, all) = counts[finding.code] ?? (0, 0)
             if let index = indexes[identity] {
                 // Once logged, the text stays, so that the entry for the resolution repeats it.
@@ -108,9 +97,7 @@ struct FindingChanges: Sendable {
                 counts[finding.code] = (open + 1, all + 1)
                 found.insert(known.count)
                 known.append(
-                    Known(
-                        identity: identity, links: finding.links, code: finding.code, text: text,
-                        since: now))
+                    Known(links: finding.links, code: finding.code, text: text, since: now))
             }
         }
         var news: [News] = []

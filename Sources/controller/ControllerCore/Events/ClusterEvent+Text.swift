@@ -3,12 +3,8 @@
 import KVBase
 
 extension ClusterEvent {
-    /// Returns the event's text for the log, in the wording that this format version requires. Callers may append more.
-    func text(at formatVersion: FormatVersion) -> String {
-        formatVersion >= .typedEvents ? text : LegacyEvents.sentence(for: self) ?? text
-    }
-
-    private var text: String {
+    /// The event's text for the log. Callers may append more.
+    var text: String {
         switch self {
         case .nodeAdmitted(let node, let id, let address, let isNew):
             "admitted \(isNew ? "new node" : "node") \(id) \(node) at \(address)"

@@ -202,7 +202,7 @@ struct LeaderTracker: Sendable {
             text += " and \(leaders.count - Self.namesMax) more nodes lead other groups"
         }
         if isSame { text += " again" }
-        text += event.text(at: cluster.formatVersion)
+        text += event.text
         let gap = changes.map(\.gap).max() ?? .zero
         guard gap >= .milliseconds(1) else { return text }
         let time = "\(groupedDigits(gap.count / 1_000_000)) ms"

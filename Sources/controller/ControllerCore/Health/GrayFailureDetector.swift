@@ -215,8 +215,8 @@ struct GrayFailureDetector: Sendable {
     ) {
         let id = node.record.id
         cluster.nodes.update(id) { $0.probation = probation }
-        if cluster.formatVersion >= .storedProbation, probation.record != node.probation.record {
-            outbox.store(Self.transaction(saving: probation, of: id, cluster), then: .nothing)
+        if probation.record != node.probation.record {
+            outbox.store(Self.transaction(saving: probation, of: id), then: .nothing)
         }
         guard let change else { return }
         let evidence = network.faults[id].map { ": " + $0.evidence { cluster.name($0) } } ?? ""
@@ -251,16 +251,13 @@ struct GrayFailureDetector: Sendable {
             "the probation of \(name) has ended: \(OperationRecord.operatorReason)",
             event: .plain(.probationEnded), nodes: [node.record.id], in: cluster)
         outbox.store(
-            Self.transaction(saving: Probation(), of: node.record.id, cluster),
+            Self.transaction(saving: Probation(), of: node.record.id),
             then: .nodeChanged(.probationEnded, request))
     }
 
-    /// Returns the transaction that stores the node's probation, which is empty below format version 6.
-    static func transaction(saving probation: Probation, of id: NodeID, _ cluster: ClusterRecords)
-        -> MetadataTransaction
-    {
+    /// Returns the transaction that stores the node's probation.
+    static func transaction(saving probation: Probation, of id: NodeID) -> MetadataTransaction {
         var transaction = MetadataTransaction()
-        guard cluster.formatVersion >= .storedProbation else { return transaction }
         if probation.record.isEmpty {
             transaction.changes = [.delete(key: StoreKey.probation(id))]
         } else {

@@ -142,8 +142,7 @@ extension Probation {
         fileprivate var term = Nanoseconds.zero
         fileprivate var isActive = false
         fileprivate var isReplacementDue = false
-        /// The number of probations for network faults. It is encoded only if it is not zero, and older readers never
-        /// see it, because nodes report their links only from format version 7.
+        /// The number of probations for network faults. It is encoded only if it is not zero.
         fileprivate var networkFaults: UInt32 = 0
 
         var isEmpty: Bool { crashes == 0 && interruptions == 0 && networkFaults == 0 }

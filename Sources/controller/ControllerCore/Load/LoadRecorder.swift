@@ -28,7 +28,7 @@ struct LoadRecorder: Sendable {
                 }
                 return group.leader.node == node
                     || owned.contains { $0.group == group.record.id }
-            }, transactionalTables: load.transactionalTables)
+            })
         cluster.loads.observe(own, of: node, now: now) { shard in
             let leader = cluster.shards[shard].flatMap { cluster.groups[$0.group]?.leader.node }
             return leader != nil && leader != node

@@ -19,8 +19,6 @@ public struct Loads: Sendable {
 
     public private(set) var groups = SortedRecords<GroupID, GroupLoad>()
     public private(set) var shards = SortedRecords<ShardID, ShardLoad>()
-    /// The tables that served a transaction over several records within the last hour.
-    private(set) var transactionalTables = RecentTables(retention: .seconds(3_600))
     private var reports = SortedRecords<NodeID, Report>()
     /// The per-owner reports from which the loads of quorum groups are summed.
     private var owners = SortedRecords<GroupID, OwnerLoads>()
@@ -54,7 +52,6 @@ public struct Loads: Sendable {
         _ report: LoadReport, of node: NodeID, now: Instant, isElsewhere: (ShardID) -> Bool
     ) {
         for load in report.groups { groups.set(load, for: load.group) }
-        for table in report.transactionalTables { transactionalTables.insert(table, now: now) }
         let named = report.shards.map(\.shard)
         let old = estimates.filter { now - $0.at >= Self.patience }.map(\.shard)
         for shard in shards(namedBy: node) + old

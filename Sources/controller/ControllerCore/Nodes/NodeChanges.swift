@@ -67,9 +67,7 @@ enum NodeChanges {
     ) throws(DatabaseError) {
         let node = try cluster.find(node: name)
         let id = node.record.id
-        let repair =
-            cluster.formatVersion >= .spareReturn
-            ? SpareReturn.repair(of: id, in: cluster.operations) : nil
+        let repair = SpareReturn.repair(of: id, in: cluster.operations)
         // A script that returns a repaired node to the pool must not fail because the controller was faster.
         guard node.record.isSpare != isSpare || (isSpare && repair != nil) else {
             throw DatabaseError(

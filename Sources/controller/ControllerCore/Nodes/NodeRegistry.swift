@@ -120,7 +120,7 @@ struct NodeRegistry: Sendable {
             node: admission.record.name, id: id, address: admission.record.rpcAddress,
             isNew: admission.isNew)
         let text =
-            event.text(at: cluster.formatVersion) + (admission.record.isSpare ? " as a spare" : "")
+            event.text + (admission.record.isSpare ? " as a spare" : "")
             + (before.version.isEmpty || before.version == admission.version
                 ? "" : "; it runs \(admission.version) now, was \(before.version)")
         // All nodes register after a failover. Only nodes that were logged as lost get an entry in the event log.
@@ -364,7 +364,7 @@ struct NodeRegistry: Sendable {
                 .refused, "\(name) is still running; stop it first, or it would have to join again")
         }
         try cluster.checkUnoccupied(node)
-        var transaction = GrayFailureDetector.transaction(saving: Probation(), of: id, cluster)
+        var transaction = GrayFailureDetector.transaction(saving: Probation(), of: id)
         transaction.changes += [
             .delete(key: StoreKey.node(id)), .delete(key: StoreKey.held(id)),
             .delete(key: StoreKey.weight(id)), .delete(key: StoreKey.maintenance(id)),

@@ -68,7 +68,7 @@ public struct NodeStatus: Sendable {
     public internal(set) var probation = Probation()
     /// When the node last connected, fell silent, became degraded or recovered.
     var unsettledAt = Instant.origin
-    /// The CPU and stall measurements from the node's latest load report. It is nil below format version 6.
+    /// The CPU and stall measurements from the node's latest load report.
     public internal(set) var vitals: NodeVitals?
     /// The groups that the node leads whose records have timestamps in the future.
     public internal(set) var datedAhead: [DatedAhead] = []

@@ -17,7 +17,7 @@ extension ClusterState {
         let bytes = max(shards.reports[shard.id]?.bytes ?? 0, shards.copies[shard.id]?.bytes ?? 0)
         let records = max(
             shards.reports[shard.id]?.records ?? 0, shards.copies[shard.id]?.records ?? 0)
-        let rateLimit = formatVersion >= .copyRateLimit ? runtime.explicit(.copyRate) : nil
+        let rateLimit = runtime.explicit(.copyRate)
         let seconds = max(
             CopyCost.of(bytes: bytes, records: records) / (8 << 20), bytes / (rateLimit ?? .max)
         )

@@ -15,8 +15,6 @@ struct HandoverPolicy {
             generalObjection = "a copy was requested"
         } else if !cluster.settings.allowsHandovers {
             generalObjection = "the controller setting moves.handover is off"
-        } else if cluster.formatVersion < .handovers {
-            generalObjection = "a handover needs format version 7"
         } else {
             generalObjection = nil
         }

@@ -24,7 +24,6 @@ public struct KeyspacePolicy {
     private let all: Shards
     private let tables: SortedRecords<TableID, Table>
     private let colocated: ColocatedSets
-    fileprivate var isTransactional: (TableID) -> Bool = { _ in false }
 
     fileprivate init(tables: Tables, isSplitAllowed: Bool, shards: Shards) {
         table = tables.id(named: Table.keyspace)
@@ -113,7 +112,7 @@ public struct KeyspacePolicy {
     private func isKeptWhole(_ id: TableID) -> Bool {
         if id == table { return !isSplitAllowed }
         // The transactions of a sharded database stay within a slot, and so within a shard.
-        guard let other = tables[id], other.database != nil else { return isTransactional(id) }
+        guard let other = tables[id], other.database != nil else { return false }
         return other.isIndivisible
     }
 
@@ -129,20 +128,6 @@ public struct KeyspacePolicy {
             && all.elements.contains {
                 $0.table == shard.table && $0.group == shard.group && $0.id != shard.id
             }
-    }
-}
-
-extension ClusterView {
-    /// The policy for optional balancing. Below format version 7, no colocation can be stored, so it also keeps
-    /// together the tables that leaders have seen in recent transactions. Rules that enforce a limit (`split.rate`,
-    /// `split.bytes`) use `keyspace` instead.
-    var balancingKeyspace: KeyspacePolicy {
-        var policy = keyspace
-        guard formatVersion < .colocation else { return policy }
-        policy.isTransactional = { [tables = loads.transactionalTables, now] in
-            tables.contains($0, now: now)
-        }
-        return policy
     }
 }
 

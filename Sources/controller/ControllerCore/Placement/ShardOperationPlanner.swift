@@ -304,10 +304,9 @@ public struct ShardOperationPlanner {
         plan.work.method = storable(method)
     }
 
-    /// Returns the move method to store in the operation record. Returns nil if handovers are disabled or the format
-    /// version is too low for them, so that the record keeps its older format.
+    /// Returns the move method to store in the operation record, or nil if handovers are disabled.
     func storable(_ method: MoveMethod) -> MoveMethod? {
-        cluster.formatVersion >= .handovers && cluster.settings.allowsHandovers ? method : nil
+        cluster.settings.allowsHandovers ? method : nil
     }
 
     private func activeTable(of shard: Shard) throws(DatabaseError) -> Table {

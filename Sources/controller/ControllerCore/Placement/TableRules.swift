@@ -15,7 +15,6 @@ enum TableRules {
                 request
         else { return nil }
         if quorum != nil {
-            if formatVersion < .quorumTables { return formatVersionTooLow(formatVersion) }
             guard partitioning != .range else {
                 return DatabaseError(
                     .invalidRequest, "a quorum table must be a HASH table, not a RANGE table")
@@ -27,24 +26,13 @@ enum TableRules {
                 )
             }
         }
-        if acks != .majority, formatVersion < .consistencyLevels {
-            return DatabaseError.formatTooLow(
-                "a table with writes at a consistency level other than majority needs "
-                    + "format version 4", at: formatVersion)
-        }
-        let isKeyspace = name == Table.keyspace
-        if isKeyspace, formatVersion < .loggedUpdates {
-            return DatabaseError.formatTooLow(
-                "Redis string keys (SET, GET) need cluster format version 2", at: formatVersion)
-        }
-        guard !isKeyspace || partitioning == .range else {
+        guard name != Table.keyspace || partitioning == .range else {
             return DatabaseError(
                 .invalidRequest,
                 "table \(name) must be a RANGE table, because Redis keys are stored in order")
         }
         let database = DatabaseID(tableName: name)
         if database?.hasTables == false || partitioning.usesSlots {
-            if formatVersion < .databases { return lacksDatabases(at: formatVersion) }
             guard quorum == nil, partitioning.usesSlots || partitioning == .range && splits.isEmpty
             else {
                 return DatabaseError(
@@ -88,16 +76,6 @@ enum TableRules {
                 .compactMap { $0.sizeError(at: formatVersion, recordBytesMax: recordBytesMax) }
                 .first
         }
-    }
-
-    static func formatVersionTooLow(_ formatVersion: FormatVersion) -> DatabaseError {
-        DatabaseError.formatTooLow(
-            "quorum tables need format version 5", at: formatVersion)
-    }
-
-    static func lacksDatabases(at formatVersion: FormatVersion) -> DatabaseError {
-        DatabaseError.formatTooLow(
-            "databases and FLUSHDB need format version 6", at: formatVersion)
     }
 
     static func isValid(_ name: String) -> Bool {

@@ -88,7 +88,6 @@ extension Quotas {
         _ change: QuotaChange, _ request: RequestID, _ cluster: ClusterRecords,
         _ outbox: inout Outbox
     ) throws(DatabaseError) {
-        try cluster.requireFormatVersion(.quotas, for: "quotas")
         let key = StoreKey.quota(change.subject)
         var transaction = MetadataTransaction()
         let text: String

@@ -28,8 +28,7 @@ public struct AuditEntry: Hashable, Sendable {
     public var at: UInt64
     /// The caller's self-reported name, such as `alice@host` or the name of a router.
     public var caller: String
-    /// The identity in the caller's certificate, such as `user alice`. Nil without a certificate,
-    /// and below format version 3.
+    /// The identity in the caller's certificate, such as `user alice`. Nil without a certificate.
     public var proven: String?
     /// The address from which the caller connected.
     public var address: String

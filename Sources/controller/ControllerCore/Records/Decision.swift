@@ -3,7 +3,7 @@ import KVBase
 
 /// An entry of the operators' event log: what the controller decided, refused or noticed, and why.
 public struct Decision: Hashable, Sendable {
-    /// The type of an entry. The raw values are stored, from format version 3 on.
+    /// The type of an entry. The raw values are stored.
     public enum Kind: UInt8, Sendable {
         /// The controller did or refused something, and the entry says why.
         case decision = 0
@@ -29,7 +29,7 @@ public struct Decision: Hashable, Sendable {
     public var shard: ShardID
     public var text: String
 
-    // Below format version 3, the following fields always have their defaults.
+    // A stored record may end here. The following fields then have their defaults.
 
     public var kind = Kind.decision
     /// All groups that the entry is about, if there are several. Usually empty.
@@ -41,16 +41,16 @@ public struct Decision: Hashable, Sendable {
     /// the finding. It is 0 if there is none, which is usual.
     public var cause: UInt64 = 0
     /// The balancer's prediction for a round of load balancing or, in a later entry with the same check ID, whether it
-    /// came true. It is stored from format version 6 on.
+    /// came true.
     public var check: DecisionCheck?
 
-    /// The typed event, which is stored from format version 6 on.
+    /// The typed event, or nil if the entry was stored without one.
     var storedEvent: ClusterEvent?
-    /// The subjects, such as nodes, that a finding, alert or resolution is about. Stored from format version 6 on.
+    /// The subjects, such as nodes, that a finding, alert or resolution is about.
     public internal(set) var links: EventLinks?
 
-    /// The typed event that the entry records. If none was stored, it is parsed from `text` on each access.
-    public var event: ClusterEvent { storedEvent ?? LegacyEvents.event(of: self) ?? .plain(.other) }
+    /// The typed event that the entry records. An entry that was stored as text only has the type `other`.
+    public var event: ClusterEvent { storedEvent ?? .plain(.other) }
 
     /// The bit that is set in the encoded `kind` byte if the record has a typed event after its `cause` field.
     private static let eventFlag: UInt8 = 0x80
@@ -70,8 +70,8 @@ public struct Decision: Hashable, Sendable {
         self.text = text
     }
 
-    /// Whether the entry uses fields that need format version 3.
-    private var needsVersion3: Bool {
+    /// Whether the entry has a kind, a subject or a cause to store after its text.
+    private var hasOrigin: Bool {
         kind != .decision || !groups.isEmpty || !table.isEmpty || cause != 0
     }
 
@@ -83,7 +83,7 @@ public struct Decision: Hashable, Sendable {
         writer.write(operation)
         writer.write(shard)
         writer.write(text)
-        guard needsVersion3 || check != nil || storedEvent != nil else { return }
+        guard hasOrigin || check != nil || storedEvent != nil else { return }
         writer.write(kind.rawValue | (storedEvent == nil ? 0 : Self.eventFlag))
         writer.write(list: groups) { writer, group in writer.write(group) }
         writer.write(table)

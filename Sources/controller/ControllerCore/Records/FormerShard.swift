@@ -4,7 +4,7 @@ import ShardCore
 /// The fenced copy that a shard leaves in its former group after a move. It serves no requests, and
 /// is kept for a while in case the move turns out faulty. Then the group is told to delete it.
 public struct FormerShard: Hashable, Sendable {
-    /// How the shard left its group. The raw values other than `copied` are stored, from format version 7 on.
+    /// How the shard left its group. The raw values other than `copied` are stored.
     public enum Departure: UInt8, CaseIterable, Sendable {
         case copied = 1
         /// The records now belong to the new owner, so there is no copy to keep or to verify against.

@@ -2,7 +2,7 @@ import KVBase
 
 /// How a shard's records get to the target group, and why.
 public struct MoveMethod: Hashable, Sendable {
-    /// Whether the records are copied or handed over in place. The raw values are stored, from format version 7 on.
+    /// Whether the records are copied or handed over in place. The raw values are stored.
     public enum Kind: UInt8, CaseIterable, Sendable {
         /// The target group copies the records. Meanwhile it serves requests, and fetches records that it still lacks
         /// from the source group (dual reads).

@@ -62,10 +62,9 @@ public struct OperationRecord: Hashable, Sendable {
         case verifyBackup = 11
         /// Records that the metadata was rebuilt from a backup or the nodes. It starts finished.
         case restore = 12
-        /// Recovers a group that permanently lost its majority, from the remaining replicas. Requires format version 2.
+        /// Recovers a group that permanently lost its majority, from the remaining replicas.
         case revive = 13
-        /// Waits until all acknowledged writes are in the data backup. This kind and the following
-        /// ones are not stored below format version 4.
+        /// Waits until all acknowledged writes are in the data backup.
         case backupData = 14
         /// Reads every object of the data backup.
         case verifyData = 15
@@ -74,17 +73,13 @@ public struct OperationRecord: Hashable, Sendable {
         /// Tests the backup: restores a table, compares it with what the live table held, and drops the restored table
         /// again.
         case drill = 17
-        /// Makes the groups and the map agree on the shards after a quorum recovery. Not stored
-        /// below format version 5.
+        /// Makes the groups and the map agree on the shards after a quorum recovery.
         case reconcile = 18
-        /// Exchanges the names of two tables. Runs the step `switching`, then `naming` or `declining`. Requires format
-        /// version 6.
+        /// Exchanges the names of two tables. Runs the step `switching`, then `naming` or `declining`.
         case swapTables = 19
-        /// Compares the replicas of live tables and checks their collections, in the step `verifying`. Requires format
-        /// version 7.
+        /// Compares the replicas of live tables and checks their collections, in the step `verifying`.
         case verifyTables = 20
         /// Drains the nodes that are to leave the cluster, one at a time. Runs the step `forming`, then `moving`.
-        /// Requires format version 7.
         case decommission = 21
 
         /// Whether an operation of this kind adds one new replica to a group.

@@ -4,8 +4,8 @@ import KVBase
 /// it registers again without an ID, perhaps at another controller. Without this record, it would be mistaken for a
 /// node whose disks were wiped.
 struct PendingAdmission: Hashable, Sendable {
-    /// The key prefix of pending admissions. It begins with the prefix of settings so that older controllers ignore the
-    /// records, because nodes can join at any format version.
+    /// The key prefix of pending admissions. It begins with the prefix of settings so that controllers that do not know
+    /// the records ignore them.
     private static let prefix = StoreKey.setting("admission.")
 
     let node: NodeID

@@ -99,11 +99,11 @@ public struct RestoreRecord: Hashable, Sendable {
     /// `records.recoveryPoint`.
     var restorePoints: [ShardRestorePoint] = []
     /// The location of the backup to read from, or empty for the cluster's own backup; see `RestoreSource`. The
-    /// location is stored from format version 6 on, but its credentials and key are never stored.
+    /// location is stored, but its credentials and key are never stored.
     var location = ""
     var needsSecrets = false
     var skipsGaps = false
-    /// The damaged collections that were found. Stored from format version 7 on.
+    /// The damaged collections that were found.
     public internal(set) var damage = RestoredDamage()
 
     func encode(into writer: inout ByteWriter) {

@@ -77,12 +77,10 @@ public struct RouterMembers: Sendable {
         return remove { $0.member.state != .up && now - ($0.missingSince ?? now) >= time }
     }
 
-    /// Returns a transaction that stores all unsaved changes of the routers, and marks them as saved. Below format
-    /// version 6 the transaction is empty, because older controllers reject these records; the changes wait until the
-    /// upgrade is finalized.
-    mutating func takeChanges(at formatVersion: FormatVersion) -> MetadataTransaction {
+    /// Returns a transaction that stores all unsaved changes of the routers, and marks them as saved.
+    mutating func takeChanges() -> MetadataTransaction {
         var transaction = MetadataTransaction()
-        guard formatVersion >= .routerMembers, !unsaved.isEmpty else { return transaction }
+        guard !unsaved.isEmpty else { return transaction }
         for entry in entries where unsaved.remove(entry.slot) != nil {
             transaction.put(StoreKey.router(entry.slot)) { entry.member.encode(into: &$0) }
         }
@@ -164,7 +162,7 @@ extension RouterMembers {
                     + RuntimeSetting.routersRemoveAfter.name, event: .plain(.daemonsChanged),
                 kind: .daemon, in: cluster)
         }
-        let transaction = takeChanges(at: cluster.formatVersion)
+        let transaction = takeChanges()
         if !transaction.changes.isEmpty { outbox.store(transaction, then: .nothing) }
     }
 
@@ -175,6 +173,6 @@ extension RouterMembers {
         outbox.decide(
             "the operator removed router \(name)", event: .plain(.daemonsChanged), kind: .daemon,
             in: cluster)
-        outbox.store(takeChanges(at: cluster.formatVersion), then: .response(request))
+        outbox.store(takeChanges(), then: .response(request))
     }
 }

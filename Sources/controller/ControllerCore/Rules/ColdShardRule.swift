@@ -165,7 +165,7 @@ struct ColdShardRule: Rule {
                 throw DatabaseError(.refused, obstacle)
             }
             let plan = try cluster.shardPlanner.plan(mergeOf: boundary.lower, now: cluster.now)
-            if let objection = cluster.balancingKeyspace.objection(to: plan.work) {
+            if let objection = cluster.keyspace.objection(to: plan.work) {
                 throw DatabaseError(.refused, objection)
             }
             return Proposal(action: .shards(plan), origin: .coldShards, mode: mode, reason: text)

@@ -5,10 +5,7 @@ import ShardCore
 
 struct LargeGroupRule: Rule {
     func evaluate(_ cluster: any ClusterView) -> [Proposal] {
-        // Below that format version, moves go through the log.
-        guard cluster.formatVersion >= .bulkTransfers, cluster.mode(of: .largeShard) != .off,
-            cluster.hasFreeSlot(.largeShard)
-        else {
+        guard cluster.mode(of: .largeShard) != .off, cluster.hasFreeSlot(.largeShard) else {
             return []
         }
         // One plan per evaluation: each walks over all shards.

@@ -24,9 +24,8 @@ struct LogTailRule: Rule {
     private var watches: [ShardID: Watch] = [:]
 
     mutating func evaluate(_ cluster: any ClusterView) -> [Proposal] {
-        // Below that version, nothing reunites a table with rare transactions. A proposed key would be far from the end
-        // once it is approved.
-        guard cluster.formatVersion >= .colocation, cluster.mode(of: .largeShard) == .auto else {
+        // A proposed key would be far from the end once it is approved.
+        guard cluster.mode(of: .largeShard) == .auto else {
             watches = [:]
             return []
         }
@@ -79,7 +78,7 @@ struct LogTailRule: Rule {
             cluster.rate(of: shard.group, now: now) != nil,
             cluster.operations.working(on: shard.id) == nil,
             !cluster.operations.isBusy(shard.group),
-            cluster.balancingKeyspace.allowsSplit(of: shard),
+            cluster.keyspace.allowsSplit(of: shard),
             cluster.stopped(.largeShard, now: now, where: { $0.work?.names(shard.id) == true })
                 == nil
         else { return false }

@@ -76,7 +76,7 @@ struct Refusals: Sendable {
     }
 
     /// Returns the text with its IDs but without its ever-changing figures, so that repetitions are recognized.
-    static func fingerprint(of text: String) -> String {
+    private static func fingerprint(of text: String) -> String {
         let things = ["group", "shard", "operation", "node", "replica", "disk"]
         let units = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"]
         var words: [Substring] = []

@@ -60,11 +60,8 @@ public struct RepairDelay: Hashable, Sendable {
 }
 
 extension ClusterView {
-    /// How long repair waits for a node that is expected back. It is zero below format version 7,
-    /// where nodes do not report the writes that a wait would make fail.
-    var repairGrace: Nanoseconds {
-        formatVersion >= .storedTimers ? runtime.time(.repairGrace) : .zero
-    }
+    /// How long repair waits for a node that is expected back.
+    var repairGrace: Nanoseconds { runtime.time(.repairGrace) }
 
     func hasStoppedCleanly(_ node: NodeID) -> Bool { timeSinceCleanStop(of: node) != nil }
 

@@ -23,9 +23,7 @@ enum SpareReturn {
     /// The node must have been stable for `rebalance.quiet`, the same wait as for receiving a replica, so that it is
     /// never refilled first.
     static func proposal(in cluster: any ClusterView) -> Proposal? {
-        guard cluster.formatVersion >= .spareReturn, cluster.mode(of: .repair) == .auto else {
-            return nil
-        }
+        guard cluster.mode(of: .repair) == .auto else { return nil }
         let quiet = cluster.runtime.time(.rebalanceQuiet)
         for node in cluster.nodes.elements where node.groups.isEmpty && node.isEligible {
             let id = node.record.id

@@ -15,11 +15,10 @@ public struct RuntimeSettingText {
         unsetText = listed?.contains(addedWithIt.name) == false ? nil : setting?.unsetText
     }
 
-    /// Converts a value that an operator typed into the text to send to the controller, in a spelling that older
-    /// releases also read. The controller validates it.
+    /// Converts a value that an operator typed into the text to send to the controller, which validates it. A reset is
+    /// sent as `default`, because release 0.5 does not know `auto` for `split.sustain`.
     public func request(_ text: String) -> String {
-        if text == setting?.unsetText, unsetText == nil { return text }
-        return setting?.portable(text) ?? text
+        text == unsetText ? "default" : text
     }
 
     /// Returns the text to display for a value that the controller listed. Controllers before release 0.6 list a number

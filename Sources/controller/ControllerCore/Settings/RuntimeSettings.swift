@@ -277,14 +277,13 @@ public enum RuntimeSetting: Int, CaseIterable, Sendable {
         case .routersRemoveAfter:
             "how long a router is down or stopped before it is removed automatically; 0s for never"
         case .copyRate:
-            "the maximum bytes per second per disk for copies on every node, from format "
-                + "version 7; a node's own copy.rate applies if it is lower"
+            "the maximum bytes per second per disk for copies on every node; "
+                + "a node's own copy.rate applies if it is lower"
         case .programTime:
-            "CPU time after which a collection command, script or transaction is aborted, from "
-                + "format version 7"
+            "CPU time after which a collection command, script or transaction is aborted"
         case .programMemory:
-            "memory above which a collection command, script or transaction is aborted, from "
-                + "format version 7; a node with little memory allows less"
+            "memory above which a collection command, script or transaction is aborted; "
+                + "a node with little memory allows less"
         case .verifyPeriod:
             "time between comparisons of all replicas, from format version 8; 0s compares them "
                 + "only on request"
@@ -413,7 +412,7 @@ public enum RuntimeSetting: Int, CaseIterable, Sendable {
             } catch {
                 throw refusal(text, DurationText.explain(error))
             }
-            // Controllers of release 0.4 could not read a finer value from the metadata.
+            // Controllers of release 0.5 could not read a finer value from the metadata.
             guard time.count % 1_000_000 == 0 else {
                 throw refusal(text, "not a whole number of milliseconds")
             }
@@ -442,16 +441,6 @@ public enum RuntimeSetting: Int, CaseIterable, Sendable {
 
     /// Whether the value `text` resets the setting to its unset state.
     func isReset(by text: String) -> Bool { text == "default" || text == unsetText }
-
-    /// Returns the value `text` in a spelling that controllers of release 0.4 can read.
-    func portable(_ text: String) -> String {
-        switch form {
-        case _ where isReset(by: text): "default"
-        case .bytes: SizeText.portable(text)
-        case .duration: DurationText.portable(text)
-        case .mode, .toggle, .count, .name: text
-        }
-    }
 
     func write(_ value: UInt64) -> String {
         switch form {

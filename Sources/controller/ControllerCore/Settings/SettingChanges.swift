@@ -15,7 +15,7 @@ enum SettingChanges {
         try cluster.configured.set(setting, to: text)
         let key = StoreKey.setting(name)
         let change: MetadataChange =
-            text.map { .put(key: key, value: Bytes(setting.portable($0).utf8), lease: .none) }
+            text.map { .put(key: key, value: Bytes($0.utf8), lease: .none) }
             ?? .delete(key: key)
         let after = cluster.configured.text(setting)
         if after != before {

@@ -20,7 +20,6 @@ enum ShardHistories {
         let inherited = cluster.histories[work.shard]?.home ?? .none
         // The transaction that ends a split may be the one that makes the upper shard.
         if work.cut != nil, isDone || cluster.shards[work.upper] != nil {
-            let isAutomatic = record.isAutomatic && cluster.formatVersion >= .shardHistory
             update(work.shard, in: &transaction, &cluster) { $0.cutAt = at }
             update(
                 work.upper, madeNow: work.moving == .none ? work.upper : .none, in: &transaction,
@@ -28,7 +27,7 @@ enum ShardHistories {
             ) {
                 history in
                 history.isCut = true
-                history.isCutAutomatically = isAutomatic
+                history.isCutAutomatically = record.isAutomatic
                 history.cutAt = at
                 history.home = inherited
             }
@@ -36,7 +35,7 @@ enum ShardHistories {
         if work.moving != .none, cluster.shards[work.moving] != nil || isDone,
             !(isJoined && work.moving == work.neighbour)
         {
-            let hasMoved = isDone && !work.isReversed && cluster.formatVersion >= .shardHistory
+            let hasMoved = isDone && !work.isReversed
             update(work.moving, in: &transaction, &cluster) { history in
                 history.movedAt = at
                 guard hasMoved else { return }

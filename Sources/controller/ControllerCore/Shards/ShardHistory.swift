@@ -13,9 +13,9 @@ struct ShardHistory: Hashable, Sendable {
     var joinedAt: UInt64 = 0
     var movedAt: UInt64 = 0
     /// The group in which the shard was before rules moved it away, or `.none` if it is still where its creation or an
-    /// operator put it. Stored from format version 7 on.
+    /// operator put it.
     var home = GroupID.none
-    /// Whether the controller, not an operator, chose the split that created the shard. Stored from format version 7.
+    /// Whether the controller, not an operator, chose the split that created the shard.
     var isCutAutomatically = false
 
     var lastChange: UInt64 { max(cutAt, joinedAt, movedAt) }

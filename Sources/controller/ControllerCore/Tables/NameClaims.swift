@@ -49,9 +49,7 @@ enum NameClaims {
         }
         RecordUpdate(action, gone: stale).encode(into: &update)
         var flags: OperationFlags = []
-        if case .claim(_, into: let shard) = action, shard != .none,
-            cluster.formatVersion >= .hashConversion
-        {
+        if case .claim(_, into: let shard) = action, shard != .none {
             flags = .keepsSequencer
         }
         var writer = ByteWriter()

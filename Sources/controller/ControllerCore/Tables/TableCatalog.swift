@@ -20,8 +20,6 @@ enum TableCatalog {
         case .confirmMap where cluster.tables.lingering.isEmpty: outbox.respond(request, nil)
         case .confirmMap: followLingering(waiter, body, &cluster, &outbox)
         case .number: issueNumber(request, &cluster, &outbox)
-        case .flush where cluster.formatVersion < .databases:
-            outbox.respond(request, TableRules.lacksDatabases(at: cluster.formatVersion))
         case .flush(let database):
             guard let id = cluster.tables.id(named: database.tableName), cluster.tables.isActive(id)
             else {
@@ -102,9 +100,6 @@ enum TableCatalog {
     private static func issueNumber(
         _ request: RequestID, _ cluster: inout ClusterRecords, _ outbox: inout Outbox
     ) {
-        guard cluster.formatVersion >= .quorumTables else {
-            return outbox.respond(request, TableRules.formatVersionTooLow(cluster.formatVersion))
-        }
         let number: NodeID = IDAllocators.take(&cluster.ids.node)
         var transaction = MetadataTransaction()
         transaction.put(cluster.ids)
@@ -172,7 +167,7 @@ enum TableCatalog {
         table.id = IDAllocators.take(&cluster.ids.table)
         table.name = name
         table.state = .creating
-        table.isConvertedHash = cluster.formatVersion >= .hashConversion
+        table.isConvertedHash = true
         begin(table, on: [home.group], takesHash: true, waiter, &cluster, &outbox)
     }
 

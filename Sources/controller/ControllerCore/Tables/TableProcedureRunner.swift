@@ -41,7 +41,7 @@ enum TableProcedureRunner {
             if wasActive {
                 for shard in procedure.shards { outbox.publish(.shardRemoved(shard.id, id)) }
             }
-            if wasActive || cluster.showsNewTables { outbox.publish(.tableRemoved(id)) }
+            outbox.publish(.tableRemoved(id))
             cluster.tables.update(id) { $0.phase = .commanding }
             cluster.tables.wake(id)
         case (true, .finishing):
@@ -309,8 +309,7 @@ enum TableProcedureRunner {
         let retryAt = cluster.now + cluster.settings.commandRetryDelay
         // A restored `_keys` may be from the other side of a swap.
         let isRepeated =
-            cluster.formatVersion >= .hashConversion
-            && cluster.tables.procedures[id]?.operation != OperationID.none
+            cluster.tables.procedures[id]?.operation != OperationID.none
             && cluster.tables.claims.shouldRepeat(named, after: outcome.error)
         var refusal: DatabaseError?
         cluster.tables.update(id) { procedure in

@@ -10,7 +10,6 @@ enum BackupRequests {
         if let running = cluster.operations.open.first(where: { $0.record.kind == kind }) {
             throw cluster.isWorkedOn("the backup", running)
         }
-        if kind == .backupData || kind == .verifyData { try cluster.expectDataBackups() }
         if kind == .backupData, let obstacle = cluster.dataBackupObstacle { throw obstacle }
         OperationStore.begin(BackupOperation.start(kind), request: request, &cluster, &outbox)
     }
@@ -32,9 +31,7 @@ enum BackupRequests {
     /// Asks every group to log a watermark entry, so that the data backup soon includes all writes up to now.
     /// Completion is not reported: the caller polls the backup.
     static func markLogs(_ cluster: inout ClusterRecords, _ outbox: inout Outbox) {
-        guard outbox.isActive, cluster.formatVersion >= .dataBackup, cluster.hasDataBackup else {
-            return
-        }
+        guard outbox.isActive, cluster.hasDataBackup else { return }
         cluster.dataBackup.uploads.flush()
         for log in cluster.backedUpLogs {
             guard let writer = log.writer else { continue }

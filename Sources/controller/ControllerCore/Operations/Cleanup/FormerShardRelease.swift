@@ -134,13 +134,12 @@ public struct FormerShardRelease: Sendable {
         return (target, commit)
     }
 
-    /// Whether a member of the new group has missed the move. With bulk transfers the log does not carry the moved
-    /// records, so that member pulls them from the former copy, and would otherwise need a snapshot of its whole group.
+    /// Whether a member of the new group has missed the move. The log does not carry the moved records, so that member
+    /// pulls them from the former copy, and would otherwise need a snapshot of its whole group.
     private mutating func isNeededByMember(in cluster: some FormerShardCluster, now: Instant)
         -> Bool
     {
-        guard cluster.formatVersion >= .bulkTransfers, let moveEnd,
-            let group = cluster.groups[moveEnd.group],
+        guard let moveEnd, let group = cluster.groups[moveEnd.group],
             cluster.tables.isActive(record.table), !isDisputed, cluster.runtime[.releaseAfter] > 0
         else { return false }
         let isOverdue = cluster.isPast(

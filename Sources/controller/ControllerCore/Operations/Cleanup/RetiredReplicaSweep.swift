@@ -41,8 +41,7 @@ struct RetiredReplicaSweep<Cluster: ClusterState> {
             return "it may have writes that its group lacks"
         }
         // Without a live majority, even an outdated replica may be the best copy that is left.
-        guard cluster.formatVersion >= .quorumRecovery,
-            let placements = cluster.groups[replica.group]?.record.placements,
+        guard let placements = cluster.groups[replica.group]?.record.placements,
             placements.count(where: { cluster.isLive(node: $0.node) }) <= placements.count / 2
         else { return nil }
         return "its group has no live majority"

@@ -170,7 +170,7 @@ struct Decommission: OperationMachine {
         change.weights.map { id, weight in
             let event = ClusterEvent.weightChanged(
                 node: cluster.name(id), from: cluster.nodes[id]?.weight ?? 0, to: weight)
-            return .log(event.text(at: cluster.formatVersion), event, nodes: [id])
+            return .log(event.text, event, nodes: [id])
         }
     }
 }

@@ -9,7 +9,6 @@ enum DecommissionAdmission {
         of names: [String], _ request: RequestID, _ cluster: inout ClusterRecords,
         _ outbox: inout Outbox
     ) throws(DatabaseError) {
-        try cluster.requireFormatVersion(.decommissions, for: "decommission operations")
         var ids: [NodeID] = []
         for name in names { ids.append(try cluster.nodes.find(name).record.id) }
         var others: [NodeID] = []

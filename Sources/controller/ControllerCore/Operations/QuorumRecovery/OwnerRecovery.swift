@@ -119,7 +119,7 @@ enum OwnerRecovery {
         let event = ClusterEvent.quorumRecovered(
             group: record.group, left: loss.left.count, wanted: group.wanted, isQuorumTable: true)
         let outcome =
-            "\(event.text(at: cluster.formatVersion)), without \(cluster.names(of: loss.lost)); repair adds the others"
+            "\(event.text), without \(cluster.names(of: loss.lost)); repair adds the others"
         let lost = loss.lost.map(\.replica)
         let owners = cluster.owners.of(record.group).map {
             $0.record.with($0.placement.without(lost))

@@ -97,16 +97,12 @@ struct QuorumRecovery: OperationMachine {
         next.createdMask = UInt8(truncatingIfNeeded: (1 << kept.count) - 1)
         let event = ClusterEvent.quorumRecovered(
             group: record.group, left: kept.count, wanted: group.wanted, isQuorumTable: false)
-        var outcome =
-            "\(event.text(at: cluster.formatVersion)), led by "
-            + "\(cluster.name(group.leader.node)); repair adds the others"
-        var actions: [OperationAction] = []
-        if cluster.formatVersion >= .adoptedShards {
-            guard let (id, action) = Reconciliation.follow(record, among: cluster.operations)
-            else { return [] }
-            actions.append(action)
-            outcome += ", and operation \(id) reconciles its shards with the map"
-        }
+        guard let (id, reconciliation) = Reconciliation.follow(record, among: cluster.operations)
+        else { return [] }
+        let outcome =
+            "\(event.text), led by \(cluster.name(group.leader.node)); repair adds the others, "
+            + "and operation \(id) reconciles its shards with the map"
+        var actions = [reconciliation]
         // A replica that is already back must be judged before its next report.
         for replica in survivors.replicas
         where replica.lastIndex != nil && lost.contains(replica.member) {

@@ -48,10 +48,6 @@ extension QuorumRecoveryPlan {
         throws(DatabaseError)
     {
         let id = group.record.id
-        guard cluster.formatVersion >= .quorumRecovery else {
-            throw DatabaseError.formatTooLow(
-                "unsafe quorum recovery needs format version 2", at: cluster.formatVersion)
-        }
         guard group.record.state == .active else {
             throw DatabaseError(
                 .refused, "group \(id) is still being created: there is nothing to recover")

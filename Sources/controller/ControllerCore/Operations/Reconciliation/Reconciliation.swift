@@ -274,12 +274,9 @@ struct Reconciliation: OperationMachine {
         of table: TableID, _ error: DatabaseError?, _ id: OperationID,
         in cluster: some ReconciliationCluster, now: Instant
     ) -> [OperationAction] {
-        var actions: [OperationAction] = []
-        if cluster.formatVersion >= .hashConversion {
-            actions = [.expectClaim(of: error?.table, underNameOf: table)]
-            // Another table still reserves the name. The next attempt replaces that reservation.
-            if error?.table != nil { return actions }
-        }
+        var actions: [OperationAction] = [.expectClaim(of: error?.table, underNameOf: table)]
+        // Another table still reserves the name. The next attempt replaces that reservation.
+        if error?.table != nil { return actions }
         if let error {
             guard [.wrongKind, .tableExists, .isTable].contains(error.code) else { return actions }
             let text =

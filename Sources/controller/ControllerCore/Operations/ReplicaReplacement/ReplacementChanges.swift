@@ -25,7 +25,7 @@ struct ReplacementChanges {
             : .replicaReplaced(
                 group: record.group, from: cluster.name(record.old.node), to: newNode)
         let outcome =
-            event.text(at: cluster.formatVersion)
+            event.text
             + (isAddition ? ", \(next.group.placements.count) of \(group.wanted)" : "")
             + (record.isCancelled ? "; the cancellation came too late" : "")
         var change = OperationChange(

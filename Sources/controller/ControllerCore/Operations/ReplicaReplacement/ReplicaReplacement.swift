@@ -215,8 +215,7 @@ struct ReplicaReplacement: OperationMachine {
         _ record: OperationRecord, _ group: GroupStatus, _ cluster: some ReplacementCluster,
         _ now: Instant
     ) -> [OperationAction] {
-        guard cluster.formatVersion >= .bulkTransfers, step.mayBeCopying, now >= sendSourcesAt,
-            cluster.isLive(node: record.new.node)
+        guard step.mayBeCopying, now >= sendSourcesAt, cluster.isLive(node: record.new.node)
         else { return [] }
         let healthy = group.record.placements.filter { placement in
             guard placement.replica != record.old.replica, let node = cluster.nodes[placement.node]
@@ -267,8 +266,7 @@ struct ReplicaReplacement: OperationMachine {
         let lag = last - min(last, learner.match.rawValue)
         let keepsUp = watch.keepsUp(match: learner.match, leaderLast: report.lastIndex, now: now)
         guard learner.match != .none, ownReport?.state == .active, isLive else { return actions }
-        let isCaughtUp =
-            lag <= Self.caughtUpEntries && (keepsUp || cluster.formatVersion < .bulkTransfers)
+        let isCaughtUp = lag <= Self.caughtUpEntries && keepsUp
         if cluster.formatVersion >= .replicaComparisons, isCaughtUp || comparison.isRunning {
             actions += comparison.advance(record, group, leader: leader, in: cluster, now: now)
             switch comparison.outcome {
@@ -314,7 +312,7 @@ struct ReplicaReplacement: OperationMachine {
         let most = max(bytes, operation.copied.bytes)
         let sent = learner.snapshotBytes ?? most
         // A copy that resumes repeats its last slices.
-        let hasRestarted = sent < (cluster.formatVersion >= .bulkTransfers ? most / 2 : most)
+        let hasRestarted = sent < most / 2
         let note =
             hasRestarted
             ? "the copy restarted and has reached \(UInt64(100).share(sent, of: most)) % "
@@ -333,8 +331,7 @@ struct ReplicaReplacement: OperationMachine {
         let stops = comparison.shardsInFlight.filter { cluster.operations.working(on: $0) == nil }
         let actions = stops.map { OperationAction.holdAllReplicas($0, in: record.group) }
         (watch, backupWait, comparison) = (NewReplicaWatch(), BackupWait(), CopyComparison())
-        guard cluster.formatVersion >= .bulkTransfers, step != .createReplica, !drivers.isEmpty,
-            operation.isHoldDue
+        guard step != .createReplica, !drivers.isEmpty, operation.isHoldDue
         else { return actions + [.measure(.idle)] }
         return actions + [
             .measure(.idle), .holdSnapshot(record.new.replica, in: record.group, on: drivers),
@@ -349,7 +346,7 @@ struct ReplicaReplacement: OperationMachine {
     ) -> [OperationAction] {
         let record = operation.record
         let changes = ReplacementChanges(record)
-        guard cluster.formatVersion >= .bulkTransfers, step.mayBeCopying,
+        guard step.mayBeCopying,
             let node = cluster.nodes[record.new.node], node.health == .down, !node.wasWiped
         else { return changes.retarget(reason, in: cluster, now: now) }
         // The search for an alternative looks at every node, so it is not repeated with each tick.

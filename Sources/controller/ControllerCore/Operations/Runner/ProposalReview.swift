@@ -86,13 +86,6 @@ enum ProposalReview {
             cluster.stopped(
                 rule, now: cluster.now, where: { $0.kind == .transfer && $0.group == id }) == nil
         else { return }
-        // An older controller would carry out a proposed transfer at once.
-        guard cluster.formatVersion >= .proposedTransfers else {
-            return RuleScheduler.logOnce(
-                rule, .group(id),
-                "\(rule.rawValue) suggests moving the leader of group \(id) to \(cluster.name(node)): \(reason)",
-                nodes: [new.change.record.old.node, node], &cluster, &outbox)
-        }
         OperationStore.begin(new, request: nil, &cluster, &outbox)
     }
 
@@ -117,17 +110,12 @@ enum ProposalReview {
                 return "shard \(work.shard) no longer exists"
             }
             guard shard.epoch == work.epoch else { return "shard \(work.shard) has changed" }
-            let enforcesRate =
-                rule == .hotShard && cluster.runtime.explicit(.splitRate) != nil
-                && !cluster.rules.balancing.hasProposedForCost(record)
-            let policy =
-                enforcesRate || rule == .largeShard ? cluster.keyspace : cluster.balancingKeyspace
             // Repair moves shards only to bring them together.
             let isHarmless =
                 rule == .repair
                 || rule == .largeShard && work.moving == .none
                     && cluster.keyspace.allowsCut(of: shard)
-            if !isHarmless, let reason = policy.objection(to: work) { return reason }
+            if !isHarmless, let reason = cluster.keyspace.objection(to: work) { return reason }
             if let running = cluster.operations.working(on: work.shard) {
                 return "operation \(running.record.id) is in progress on shard \(work.shard)"
             }

@@ -124,7 +124,7 @@ struct ShardMove: OperationMachine {
             }
             return [urgent(.fence(shard.id, shard.epoch, to: work.target), to: work.source)]
         case .activateTarget:
-            if isConfirmed { return changes.publishActivation(at: cluster.formatVersion) }
+            if isConfirmed { return changes.publishActivation() }
             guard let partitioning = cluster.partitioning(of: work.table) else { return [] }
             let activate = ShardCommand.activate(
                 changes.shardInTarget, partitioning, from: work.source, floor: floor)

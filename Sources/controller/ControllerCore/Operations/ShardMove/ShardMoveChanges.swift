@@ -32,17 +32,17 @@ struct ShardMoveChanges {
 
     /// Returns the actions that publish the target as the group that serves the shard, and move the operation to
     /// `copying`.
-    func publishActivation(at formatVersion: FormatVersion) -> [OperationAction] {
+    func publishActivation() -> [OperationAction] {
         var change = OperationChange(record: record, shards: [shardInTarget])
         change.record.step = .copying
-        return [logNewOwner(at: shard.epoch.next(), formatVersion), .store(change)]
+        return [logNewOwner(at: shard.epoch.next()), .store(change)]
     }
 
-    private func logNewOwner(at epoch: Epoch, _ formatVersion: FormatVersion) -> OperationAction {
+    private func logNewOwner(at epoch: Epoch) -> OperationAction {
         let event = ClusterEvent.shardHandedOver(
             shard: shard.id, from: work.source, to: work.target, epoch: epoch,
             isRollback: work.isReversed)
-        let text = "operation \(record.id): \(event.text(at: formatVersion))"
+        let text = "operation \(record.id): \(event.text)"
         return .log(text, event, group: work.target, shard: shard.id)
     }
 
@@ -92,7 +92,7 @@ struct ShardMoveChanges {
             record.isCancelled && !work.isReversed ? "; the cancellation came too late" : ""
         let log =
             isHandover
-            ? logNewOwner(at: owned.epoch, cluster.formatVersion)
+            ? logNewOwner(at: owned.epoch)
             : OperationAction.log(
                 "operation \(record.id): group \(work.target) owns shard \(shard.id) with epoch "
                     + "\(owned.epoch), \(record.outcome)" + remark,

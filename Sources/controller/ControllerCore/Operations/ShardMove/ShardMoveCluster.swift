@@ -11,7 +11,6 @@ protocol ShardLookup {
 /// The cluster state that a shard move reads. A move receives it as an argument, and never keeps it.
 protocol ShardMoveCluster: ShardLookup {
     var settings: ControllerSettings { get }
-    var formatVersion: FormatVersion { get }
     /// How long the source keeps its records after a move.
     var formerCopyRetention: Nanoseconds { get }
     /// Returns milliseconds since 1970, or 0 if the time is unknown.

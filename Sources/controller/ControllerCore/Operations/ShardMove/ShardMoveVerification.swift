@@ -62,7 +62,7 @@ struct ShardMoveVerification: Sendable {
         _ changes: ShardMoveChanges, in cluster: some ShardMoveCluster
     ) -> [OperationAction] {
         // After a mismatch, the remaining digests show which replica is wrong.
-        guard cluster.formatVersion >= .bulkTransfers, let minimumIndex,
+        guard let minimumIndex,
             case .waits = cluster.compare(
                 changes.shard, in: changes.work.target, above: minimumIndex)
         else { return [] }

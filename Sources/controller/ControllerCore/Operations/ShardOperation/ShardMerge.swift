@@ -37,9 +37,7 @@ struct ShardMerge: OperationMachine {
         let key = right.range.start
         let event = ClusterEvent.shardsMerged(
             shard: left.id, upper: right.id, key: cluster.keyText(key, of: work.table))
-        let outcome =
-            "\(event.text(at: cluster.formatVersion)); "
-            + cluster.tables.adviceToUndoMerge(at: key, of: work.table)
+        let outcome = "\(event.text); " + cluster.tables.adviceToUndoMerge(at: key, of: work.table)
         return [.finish(change, as: .done, outcome: outcome, event: event)]
     }
 

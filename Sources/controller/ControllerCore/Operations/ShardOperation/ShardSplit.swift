@@ -22,12 +22,10 @@ struct ShardSplit: OperationMachine {
         var change = OperationChange(record: record, shards: [lower, upper])
         let event = ClusterEvent.shardSplit(
             shard: shard.id, upper: upper.id, key: cluster.keyText(key, of: work.table))
-        let outcome = event.text(at: cluster.formatVersion)
+        let outcome = event.text
         if record.isCancelled {
-            let stopped =
-                cluster.formatVersion >= .typedEvents
-                ? "stopped by the operator after the split: " : LegacyEvents.cancelledSplit
-            return [.finish(change, as: .cancelled, outcome: stopped + outcome, event: event)]
+            let stopped = "stopped by the operator after the split: \(outcome)"
+            return [.finish(change, as: .cancelled, outcome: stopped, event: event)]
         }
         guard work.moving != .none else {
             return [.finish(change, as: .done, outcome: outcome, event: event)]

@@ -23,7 +23,7 @@ enum RestoreAdmission {
             // Give the table ID back, so that the failed restore does not use it up.
             cluster.ids.table = nextTable
             guard wanted.keepsID else { throw error }
-            let lacksNodes = error.code == .refused && cluster.formatVersion >= .dataBackup
+            let lacksNodes = error.code == .refused
             throw DatabaseError(
                 error.code,
                 "table \(table.name) cannot be restored: \(error.message)"
@@ -46,7 +46,6 @@ enum RestoreAdmission {
         reason: String = OperationRecord.operatorReason, _ request: RequestID?,
         _ cluster: inout ClusterRecords, _ outbox: inout Outbox
     ) throws(DatabaseError) {
-        try cluster.expectDataBackups()
         if let running = cluster.operations.open.first(where: { $0.record.kind == .drill }) {
             throw cluster.isWorkedOn("the backup", running)
         }
@@ -87,7 +86,6 @@ enum RestoreAdmission {
         _ table: Table, _ ranges: [KeyRange], joining set: RestoredColocation? = nil,
         in change: inout OperationChange, _ cluster: inout ClusterRecords
     ) throws(DatabaseError) {
-        try cluster.requireFormatVersion(.dataBackup, for: "restores")
         guard TableBudget(cluster).admitsRestore else {
             throw DatabaseError(
                 .tooLarge,
@@ -98,9 +96,7 @@ enum RestoreAdmission {
         let servesTransactions =
             table.colocation != nil
             || table.name == Table.keyspace && cluster.runtime[.splitKeys] == 0
-        table.colocation = cluster.formatVersion >= .colocation ? set?.colocation : nil
-        if cluster.formatVersion < .colocation { table.transactionScope = .block }
-        if cluster.formatVersion < .fairShares { table.creator = 0 }
+        table.colocation = set?.colocation
         var candidates = ShardAllocator.eligibleGroups(of: GroupKind(table), cluster)
         if candidates.isEmpty {
             change.newGroups = try GroupBuilder.planGroups(GroupKind(table), &cluster).get()

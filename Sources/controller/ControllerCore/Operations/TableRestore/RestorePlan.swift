@@ -26,14 +26,6 @@ struct RestorePlan {
         {
             throw objection
         }
-        guard
-            cluster.formatVersion >= .backupDestinations
-                || wanted.location.isEmpty && !wanted.skipsGaps
-        else {
-            throw DatabaseError.formatTooLow(
-                "restoring table \(wanted.name) from a separate source or across gaps "
-                    + "needs format version 6", at: cluster.formatVersion)
-        }
         if table.database == .zero, DatabaseID(tableName: wanted.name)?.hasTables == false {
             throw DatabaseError(
                 .refused,
@@ -54,13 +46,6 @@ struct RestorePlan {
         if wanted.keepsID, Self.isFree(table.id, in: cluster) {
             ids.table = max(ids.table, table.id.rawValue + 1)
         } else {
-            // Older nodes restore the claims in `_keys`, which refer to the lost cluster's IDs.
-            guard !wanted.keepsID || cluster.formatVersion >= .backupDestinations else {
-                throw DatabaseError(
-                    .refused,
-                    "ID \(table.id) of table \(table.name) was already used in this cluster; assigning "
-                        + "another needs format version 6: see kvctl upgrade status")
-            }
             table.id = IDAllocators.take(&ids.table)
         }
         var work = RestoreRecord(

@@ -66,9 +66,7 @@ struct ShardRestore {
         case (.verifying, _) where isPaused: break
         case (.verifying, false):
             actions += progress.requestDigests(
-                of: shard, checksCollections: cluster.formatVersion >= .shardInspection,
-                in: cluster,
-                now: now)
+                of: shard, checksCollections: true, in: cluster, now: now)
         case (.verifying, true): return compareDigests(&progress, in: cluster)
         case (.finishing, false):
             actions += progress.send(
@@ -159,7 +157,6 @@ struct ShardRestore {
     private mutating func assignSource(to node: NodeID, in cluster: some TableRestoreCluster)
         -> DatabaseError?
     {
-        guard cluster.formatVersion >= .backupDestinations else { return nil }
         actions.append(.assignRestoreSource(shard.id, to: node, work))
         return cluster.restoreSources.obstacle(toReading: shard.id, work, of: id)
     }

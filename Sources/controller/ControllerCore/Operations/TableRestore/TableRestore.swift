@@ -125,14 +125,10 @@ struct TableRestore: OperationMachine {
         }
         guard !tables.isActive(table.id) else {
             let event = ClusterEvent.tableRestored(table: table.name)
-            let text = event.text(at: cluster.formatVersion)
+            let text = event.text
             record.outcome = "\(text): \(record.outcome)"
-            // Logged now, because the table stays even if the operation is cancelled. In older formats, the
-            // operation's last entry stands for the event.
-            let entry: [OperationAction] =
-                cluster.formatVersion >= .typedEvents
-                ? [.log("operation \(record.id): \(text)", event)] : []
-            return entry + [.proceed(record, to: .writing)]
+            // Logged now, because the table stays even if the operation is cancelled.
+            return [.log("operation \(record.id): \(text)", event), .proceed(record, to: .writing)]
         }
         guard tables.procedures[table.id] == nil, tables.lingering.table(named: table.name) == nil
         else { return [] }

@@ -14,10 +14,6 @@ public struct SwapPlan: Sendable {
     public init(_ name: String, with other: String, in cluster: ClusterRecords)
         throws(DatabaseError)
     {
-        guard cluster.formatVersion >= .tableSwaps else {
-            throw DatabaseError.formatTooLow(
-                "swapping tables requires cluster format version 6", at: cluster.formatVersion)
-        }
         guard name != other else {
             throw DatabaseError(.invalidRequest, "cannot swap table \(name) with itself")
         }

@@ -22,12 +22,11 @@ extension BalanceInput: GoalSource {
 
     func mayMove(_ id: ShardID, for goal: GoalName) -> Bool {
         guard let shard = cluster.shards[id] else { return false }
-        if goal == .groupRate {
-            return holds.withFullCooldowns.onMove(of: id) == nil
-                && cluster.keyspace.allowsMove(of: shard)
-        }
-        return (requested?.allows(id, in: cluster) ?? holds.isRested(id))
-            && cluster.balancingKeyspace.allowsMove(of: shard)
+        let isRested =
+            goal == .groupRate
+            ? holds.withFullCooldowns.onMove(of: id) == nil
+            : requested?.allows(id, in: cluster) ?? holds.isRested(id)
+        return isRested && cluster.keyspace.allowsMove(of: shard)
     }
 
     func sizedShards(in group: GroupID) -> [LoadedShard] {

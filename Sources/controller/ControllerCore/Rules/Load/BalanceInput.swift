@@ -132,8 +132,6 @@ struct BalanceInput {
         let yieldsToRepair =
             requested == nil && cluster.mode(of: .repair) == .auto && cluster.rules.repair.hasWork
         var kinds: [GroupKind] = []
-        let allowsHandovers =
-            cluster.settings.allowsHandovers && cluster.formatVersion >= .handovers
         // For look-up only.
         var diskSets: [[Placement]: Int] = [:]
         return cluster.groups.elements.map { status in
@@ -163,7 +161,9 @@ struct BalanceInput {
                 && cluster.unrest(in: status, within: quiet) == nil
             group.freeSpace =
                 isHealthy && status.lacking == 0 ? cluster.spaceForShards(in: status) : nil
-            if allowsHandovers, isHealthy, status.record.isRaftGroup, status.lacking == 0 {
+            if cluster.settings.allowsHandovers, isHealthy, status.record.isRaftGroup,
+                status.lacking == 0
+            {
                 let disks = status.record.placements.sorted { $0.node < $1.node }.map {
                     Placement(replica: .none, node: $0.node, disk: $0.disk)
                 }
@@ -191,10 +191,9 @@ struct BalanceInput {
 extension BalanceInput: ShardSource {
     func shards(in group: GroupID) -> [LoadedShard] {
         guard let record = cluster.groups[group]?.record, record.isRaftGroup else { return [] }
-        let (all, loads, keyspace) = (cluster.shards, cluster.loads, cluster.balancingKeyspace)
+        let (all, loads, keyspace) = (cluster.shards, cluster.loads, cluster.keyspace)
         let own = loads.shards(knownOn: record.placements.map(\.node)).compactMap { all[$0] }.filter
         { $0.group == group }
-        let outdated = outdatedLeader(of: group)
         // A shard that is not counted yet must not seem free to move.
         let averageBytes = cluster.bytesToCopy(of: group) / UInt64(max(1, all.count(in: group)))
         return own.compactMap { shard in
@@ -222,26 +221,11 @@ extension BalanceInput: ShardSource {
                     loaded.moveObstacle = obstacle
                 }
                 if keyspace.sharesTransactions(shard) { loaded.moveObstacle = .transactions(id) }
-            } else if let outdated {
-                loaded.splitObstacle = outdated
-                if shard.range != .all { loaded.moveObstacle = outdated }
             }
             if scope < .everything { loaded.splitObstacle = .splitRate }
             if scope < .wholeShards { loaded.moveObstacle = .splitRate }
             return loaded
         }
-    }
-
-    /// Returns an obstacle to separating the group's keys if its leader runs a release that supports at most format
-    /// version 2 to 5, and otherwise nil. Such a leader serves transactions without reporting which tables they use.
-    private func outdatedLeader(of group: GroupID) -> Obstacle? {
-        guard let leader = cluster.serving(group),
-            let formatVersions = cluster.nodes[leader]?.formatVersions,
-            (FormatVersion.loggedUpdates.rawValue..<FormatVersion.loadReports.rawValue).contains(
-                formatVersions.highest)
-        else { return nil }
-        return .refused(
-            "\(cluster.name(leader)) must be upgraded to report which tables serve transactions")
     }
 
     func keys(of id: ShardID) -> KeyProfile {

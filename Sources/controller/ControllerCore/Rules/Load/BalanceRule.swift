@@ -253,7 +253,7 @@ struct BalanceRule: Rule {
             && balancer.groupsAboveRate.contains { cluster.groups[$0]?.kind == group.kind }
     }
 
-    func hasProposedForCost(_ record: OperationRecord) -> Bool {
+    private func hasProposedForCost(_ record: OperationRecord) -> Bool {
         proposed[record.group]?.matches(record) == true
     }
 

@@ -61,7 +61,7 @@ extension ClusterView {
         guard step.goal == .cost || step.goal == .space else {
             return .shard(planned, reason: reason)
         }
-        if let objection = balancingKeyspace.objection(to: planned.work) {
+        if let objection = keyspace.objection(to: planned.work) {
             throw DatabaseError(.refused, objection)
         }
         if step.goal == .space {

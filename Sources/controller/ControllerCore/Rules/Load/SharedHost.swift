@@ -15,8 +15,7 @@ struct SharedHost: Sendable {
 
     mutating func observe(_ cluster: any ClusterView) {
         let nodes = cluster.nodes.elements.lazy.filter { !$0.record.isSpare && $0.isLive }
-        // Below format version 6 nodes do not report their CPU time.
-        guard cluster.formatVersion >= .loadReports, cluster.runtime.explicit(.splitRate) == nil,
+        guard cluster.runtime.explicit(.splitRate) == nil,
             let host = nodes.first.flatMap(Self.host),
             nodes.allSatisfy({ Self.host(of: $0) == host })
         else {

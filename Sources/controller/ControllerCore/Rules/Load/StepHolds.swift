@@ -42,8 +42,6 @@ struct StepHolds {
                 !fixedLeaders.contains(id) && !isRestless
                 && cluster.successors(in: group).contains { $0.node == to }
             return isReady ? nil : .blocked("\(cluster.name(to)) cannot take over group \(id) yet")
-        // Below that format version, moves go through the log, which needs space on the disk that they relieve.
-        case (.space, _) where cluster.formatVersion < .bulkTransfers: return .skip
         case (.space, .splitAndMove) where cluster.mode(of: .largeShard) == .off: return .skip
         case (.space, _) where !step.isUrgent:
             return (cluster.obstacle(in: group) ?? cluster.rules.repair.pauseReason).map(
