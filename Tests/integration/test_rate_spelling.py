@@ -6,7 +6,7 @@ from fake_controller import FakeController
 
 
 @pytest.mark.parametrize("name, typed, sent", [
-    ("copy.rate", "8MiB/s", "8MiB"), ("copy.rate", "1.5 GiB/s", "1536MiB"), ("copy.rate", "fast/s", "fast/s"),
+    ("copy.rate", "8MiB/s", "8MiB"), ("copy.rate", "1.5 GiB/s", "1.5 GiB"), ("copy.rate", "fast/s", "fast/s"),
     ("split.bytes", "8MiB/s", "8MiB/s")])
 def test_only_a_rate_setting_may_be_per_second(name, typed, sent):
     with FakeController(config_list={"settings": [{"name": name}]}, config_set={}) as fake:

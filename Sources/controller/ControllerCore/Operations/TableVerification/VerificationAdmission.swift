@@ -10,7 +10,6 @@ enum VerificationAdmission {
         _ cluster: inout ClusterRecords,
         _ outbox: inout Outbox
     ) throws(DatabaseError) {
-        try cluster.requireFormatVersion(.shardInspection, for: "table verifications")
         if let running = cluster.operations.open.first(where: {
             $0.record.kind == .verifyTables && !$0.record.isPeriodicVerification
         }) {
