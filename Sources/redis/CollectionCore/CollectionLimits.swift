@@ -7,8 +7,7 @@ public enum CollectionLimits {
     public static let memberBytesMax = 256 << 10
     /// The most bytes in a list element or a stream entry, which must fit into one page.
     public static let elementBytesMax = 1_000_000
-    /// The most bytes in a hash field's name and value together. Before format version 7 the limit is
-    /// `elementBytesMax`.
+    /// The most bytes in a hash field's name and value together.
     public static let fieldBytesMax = Limits.valueBytesMax + (60 << 10)
     /// The most bytes in the name of a consumer group or consumer. Each pending entry repeats these names.
     public static let groupNameBytesMax = 1 << 10
@@ -40,8 +39,9 @@ public enum CollectionLimits {
         try check(element: count, limit: elementBytesMax)
     }
 
-    /// Throws if a field or its value is too large. `allowsLarge` means that the cluster has format version 7.
-    public static func check(field: Int, value: Int, allowsLarge: Bool) throws(DatabaseError) {
+    /// Throws if a field or its value is too large.
+    public static func check(field: Int, value: Int, allowsLarge: Bool = true) throws(DatabaseError)
+    {
         try check(member: field)
         try check(element: field + value, limit: allowsLarge ? fieldBytesMax : elementBytesMax)
     }

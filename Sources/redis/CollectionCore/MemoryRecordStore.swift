@@ -12,7 +12,6 @@ public final class MemoryRecordStore: RecordStore {
 
     public var now = Timestamp(milliseconds: 1_000_000)
     public var allowsPages = true
-    public var allowsLargeFields = true
     public var formatVersion = FormatVersion.highest
     /// The values by key, including expired ones.
     public private(set) var values: [Bytes: NewValue] = [:]

@@ -234,8 +234,7 @@ public struct PagedHash {
     }
 
     private func checkSize(name: Int, value: Int) throws(DatabaseError) {
-        try CollectionLimits.check(
-            field: name, value: value, allowsLarge: record.store.allowsLargeFields)
+        try CollectionLimits.check(field: name, value: value)
     }
 
     private mutating func moveDeadline(of name: ByteSlice, from old: Timestamp, to new: Timestamp)

@@ -10,8 +10,6 @@ public protocol RecordStore: AnyObject {
     var now: Timestamp { get }
     /// Whether collections may have pages. If false, each must fit into the record of its key.
     var allowsPages: Bool { get }
-    /// Whether a page may exceed the size limit of values, to hold a large hash field. True from format version 7.
-    var allowsLargeFields: Bool { get }
     /// The cluster's format version, which limits what may be written.
     var formatVersion: FormatVersion { get }
 
@@ -48,7 +46,6 @@ public protocol RecordStore: AnyObject {
 }
 
 extension RecordStore {
-    public var allowsLargeFields: Bool { true }
     public var formatVersion: FormatVersion { .highest }
 
     public func reserve(_ byteCount: Int) throws(DatabaseError) {}

@@ -21,18 +21,11 @@ public struct StreamGroups {
         return cursor.isMatch ? try decode(cursor.entry()) : nil
     }
 
-    /// Adds a consumer group without consumers. Throws below format version 7. Precondition: the stream has no group of
-    /// this name.
+    /// Adds a consumer group without consumers. Precondition: the stream has no group of this name.
     @discardableResult
     public func create(_ name: ByteSlice, _ progress: GroupProgress) throws(DatabaseError)
         -> ConsumerGroup
     {
-        guard record.store.formatVersion >= .consumerGroups else {
-            throw DatabaseError(
-                .refused,
-                "consumer groups need format version \(FormatVersion.consumerGroups.rawValue):"
-                    + " finalize the upgrade; see kvctl upgrade status")
-        }
         try CollectionLimits.check(groupName: name.count)
         var group = ConsumerGroup(name: name, progress: progress, in: record)
         try group.setProgress(progress)

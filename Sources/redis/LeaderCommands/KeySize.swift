@@ -4,7 +4,7 @@ import RESP
 import RedisCommands
 import SecurityCore
 
-/// `kv.size`, the leader's part of MEMORY USAGE, which measures a key. Only routers send it, from format version 7.
+/// `kv.size`, the leader's part of MEMORY USAGE, which measures a key. Only routers send it.
 public enum KeySize {
     /// Returns the command that measures `key` and replies as MEMORY USAGE does. `samples` must be positive.
     public static func measure(_ key: Bytes, samples: Int) -> [Bytes] {

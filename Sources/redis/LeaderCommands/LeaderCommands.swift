@@ -27,8 +27,7 @@ public enum LeaderCommands {
             RecordOperations.identity, KeySize.command,
         ] + KeyTransfer.commands)
 
-    /// Whether the command with this `CommandSpec.name` works on consumer groups, and so is of no use below
-    /// `FormatVersion.consumerGroups`.
+    /// Whether the command with this `CommandSpec.name` works on consumer groups.
     public static func needsConsumerGroups(_ name: String) -> Bool {
         name.hasPrefix("xgroup") || groupCommands.contains { $0.spec.name == name }
     }

@@ -16,21 +16,13 @@ struct Broker: Sendable {
 
     /// All subscriptions. A subscriber's ID has its router in the high 32 bits and its client number in the low 32.
     private var subscriptions = SubscriptionBudget()
-    /// The routers that have attached with the handover protocol of format version 7, and whether each receives
-    /// messages yet.
+    /// The routers that have attached, and whether each receives messages yet.
     private var isStreaming: [RouterID: Bool] = [:]
     private var backlogs: [RouterID: UserBacklog] = [:]
     private(set) var cutOffCount: UInt64 = 0
 
     private var index: SubscriptionIndex { subscriptions.index }
     var subscriptionCount: Int { index.count }
-
-    /// The routers that have subscriptions but have not attached with the handover protocol of format version 7,
-    /// sorted.
-    var legacyRouters: [RouterID] {
-        Set(index.unorderedSubscribers.lazy.map(Self.router)).filter { isStreaming[$0] == nil }
-            .sorted()
-    }
 
     // MARK: Routers
 
@@ -65,20 +57,20 @@ struct Broker: Sendable {
     /// Executes `requests` in order until `workMax` is reached, and returns the results of those executed. `backlog`
     /// returns the unsent bytes of a router's connection.
     mutating func execute(
-        _ requests: [HubRequest], from router: RouterID, users: [UInt32: String], term: HubTerm,
+        _ requests: [HubRequest], from router: RouterID, users: [UInt32: String],
         backlog: (RouterID) -> Int, into output: inout Hub.Output
     ) -> [HubResult] {
         Self.results(of: requests) { (request, work) throws(DatabaseError) in
             switch request {
             case .publish(let publication):
-                return .counts([forward(publication, term, &work, backlog, &output)])
+                return .counts([forward(publication, &work, backlog, &output)])
             case .reportLoss(let publication):
                 dropReceivers(of: publication, &work, &output)
                 return .counts([])
             case .subscribe(let client, let kind, let names):
                 work += names.count * Self.entryWork
                 try subscriptions.insert(
-                    names, kind, for: Self.subscriber(router, client), user: users[client],
+                    names, kind, for: Self.subscriber(router, client), user: users[client] ?? "",
                     isRestored: false)
                 return .counts([])
             case .unsubscribe(let client, let kind, let listed):
@@ -110,7 +102,7 @@ struct Broker: Sendable {
             }
             work += names.count * Self.entryWork
             try subscriptions.insert(
-                names, kind, for: Self.subscriber(router, client), user: users[client],
+                names, kind, for: Self.subscriber(router, client), user: users[client] ?? "",
                 isRestored: true)
             return .counts([])
         }
@@ -138,7 +130,7 @@ struct Broker: Sendable {
     /// Sends a message to the routers of its subscribers, and returns the number of receivers. On a router with too
     /// many unsent bytes, subscriptions may be dropped instead.
     private mutating func forward(
-        _ publication: Publication, _ term: HubTerm, _ work: inout Int,
+        _ publication: Publication, _ work: inout Int,
         _ backlog: (RouterID) -> Int, _ output: inout Hub.Output
     ) -> UInt32 {
         work += index.patternCount * (Self.entryWork + publication.channel.count)
@@ -149,23 +141,18 @@ struct Broker: Sendable {
             for subscriber in subscribers { counts[Self.router(of: subscriber), default: 0] += 1 }
         }
         var total: UInt32 = 0
-        for (router, subscribed) in counts.sorted(by: { $0.key < $1.key }) {
+        for (router, subscribed) in counts.sorted(by: { $0.key < $1.key })
+        where isStreaming[router] == true {
             var count = subscribed
             let unsentBytes = backlog(router)
-            switch isStreaming[router] {
-            case .some(false): continue
-            case .some(true) where unsentBytes > Self.unattributedBytesMax:
+            if unsentBytes > Self.unattributedBytesMax {
                 let local = receivers.flatMap(\.subscribers).filter {
                     Self.router(of: $0) == router
                 }
                 work += counts.count * local.count
                 count = enforceShares(of: router, unsentBytes, publication, to: local, &output)
-            case .none where unsentBytes > PubSubLimits.routerBacklogBytesMax:
-                remove(router: router)
-                cutOffCount += 1
-                output.append((router, .ended(term)))
-                continue
-            default: if !backlogs.isEmpty { backlogs[router] = nil }
+            } else if !backlogs.isEmpty {
+                backlogs[router] = nil
             }
             guard count > 0 else { continue }
             work += publication.byteCount
@@ -204,7 +191,7 @@ struct Broker: Sendable {
         var (users, dropped, count) = (Set<String>(), Set<UInt32>(), UInt32(0))
         let byteCount = publication.frameByteCount
         for subscriber in receivers {
-            let user = subscriptions.user(of: subscriber) ?? ""
+            let user = subscriptions.user(of: subscriber)
             if backlog.admits(byteCount, for: user, unsentBytes: unsentBytes) {
                 users.insert(user)
                 count += 1

@@ -1,4 +1,4 @@
-// What routers and hubs exchange from format version 7, so that subscriptions outlive a hub. Tags are on the wire:
+// What routers and hubs exchange, so that subscriptions outlive a hub. Tags are on the wire:
 // never renumber.
 
 import KVBase
@@ -101,7 +101,7 @@ public enum MemberStep: Hashable, Sendable {
     case work
 }
 
-/// The header that a router adds to each batch of pub/sub requests, from format version 7.
+/// The header that a router adds to each batch of pub/sub requests.
 public struct MemberHeader: Hashable, Sendable {
     let member: MemberID
     let tenure: TenureID
@@ -161,7 +161,7 @@ public enum MemberStanding: UInt8, Sendable {
     case detached = 3
 }
 
-/// The hub's response to a router's batch of pub/sub requests, from format version 7.
+/// The hub's response to a router's batch of pub/sub requests.
 public struct HubReceipt: Hashable, Sendable {
     let serial: UInt64
     var tenure: TenureID

@@ -17,12 +17,9 @@ public struct Hub: Sendable {
         case staleEpoch
     }
 
-    /// Whether any router may already use format version 7, and so may hold a lease from an earlier hub. While false,
-    /// the hub serves at once instead of waiting for routers to report.
-    public var expectsMembers = false
     /// The Raft term, shard and epoch under which this node is the hub and the current subscriptions were made; nil
     /// while it is not the hub.
-    public private(set) var seat: HubSeat?
+    public var seat: HubSeat? { tenure?.seat }
     private var broker = Broker()
     private var tenure: Tenure?
     /// The latest term of each group in which this node has begun a `Tenure` as the hub.
@@ -51,17 +48,9 @@ public struct Hub: Sendable {
             broker.remove(router: router)
             tenure?.remove(link: router, into: &output)
         case .batch(let batch):
-            guard takeSeat(for: batch, standing(batch), router, now, &output) else { return }
-            // The next tenure could not account for the messages of a router that is not a member. That router has
-            // yet to hear of the format version.
-            if let tenure, !tenure.isOpen || tenure.hasMembers {
-                let refusal = HubEvent.refused(serial: batch.serial, isMapStale: tenure.hasMembers)
-                return output.append((router, refusal))
-            }
-            let results = execute(batch, from: router, users: [:], backlog, &output)
-            output.append((router, .results(serial: batch.serial, results)))
+            // Only members may use the hub, because the next tenure must account for all messages.
+            output.append((router, .refused(serial: batch.serial, isMapStale: true)))
         case .memberBatch(let header, let batch):
-            expectsMembers = true
             guard takeSeat(for: batch, standing(batch), router, now, &output) else { return }
             let receipt = serve(header, batch, router, now, backlog, &output)
             output.append((router, .receipt(receipt)))
@@ -77,19 +66,17 @@ public struct Hub: Sendable {
     /// Stops being the hub: drops all subscriptions and tells their routers. `isFinal` promises that the node will not
     /// serve in the seat's term again.
     public mutating func resign(isFinal: Bool, into output: inout Output) {
-        guard let seat = seat.take() else { return }
-        for router in broker.legacyRouters { output.append((router, .ended(seat.term))) }
-        broker.removeAll()
         guard let tenure = tenure.take() else { return }
+        broker.removeAll()
         for router in tenure.streamingLinks {
-            output.append((router, .sealed(tenure.id, finalSeat: isFinal ? seat : nil)))
+            output.append((router, .sealed(tenure.id, finalSeat: isFinal ? tenure.seat : nil)))
         }
     }
 
     // MARK: Batches
 
     /// Returns whether this node is the hub for `batch`, and refuses the batch if it is not. If the node's `HubSeat`
-    /// has changed, it drops the old subscriptions and, with `expectsMembers`, begins a new tenure.
+    /// has changed, it drops the old subscriptions and begins a new tenure.
     private mutating func takeSeat(
         for batch: HubBatch, _ standing: Standing, _ router: RouterID, _ now: Instant,
         _ output: inout Output
@@ -101,11 +88,8 @@ public struct Hub: Sendable {
         }
         let current = HubSeat(term: batch.term, shard: batch.shard, epoch: epoch)
         // Within a term, the shard may have been in another group between two of its epochs.
-        if seat?.term != current.term || tenure != nil && seat != current {
+        if seat != current {
             resign(isFinal: false, into: &output)
-        }
-        seat = current
-        if expectsMembers, tenure == nil {
             let (group, term) = (batch.term.group, batch.term.term)
             let isFirst = tenureTerms.updateValue(term, forKey: group) != term
             let leasedUntil = isFirst ? soleSince : now
@@ -136,9 +120,7 @@ public struct Hub: Sendable {
         // A frame from a connection that the router has replaced must not displace the new one.
         if header.step == .attach, link ?? router <= router {
             if let link, link != router { broker.remove(router: link) }
-            tenure!.attach(
-                header.member, on: router, wasSubscribed: broker.legacyRouters.contains(router),
-                now: now)
+            tenure!.attach(header.member, on: router, now: now)
             broker.attach(router)
             receipt.standing = .waiting
             return receipt
@@ -168,9 +150,8 @@ public struct Hub: Sendable {
     ) -> [HubResult] {
         let start = output.count
         let results = broker.execute(
-            batch.requests, from: router, users: users, term: batch.term, backlog: backlog,
+            batch.requests, from: router, users: users, backlog: backlog,
             into: &output)
-        guard tenure != nil else { return results }
         var published: [Publication?] = []
         for case (let request, .counts) in zip(batch.requests, results) {
             if let publication = request.publication { published.append(publication) }

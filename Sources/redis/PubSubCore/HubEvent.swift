@@ -48,10 +48,6 @@ public enum HubEvent: Hashable, Sendable {
     case refused(serial: UInt64, isMapStale: Bool)
     /// The hub has dropped all subscriptions of this router.
     case ended(HubTerm)
-
-    // Only a router that uses `HubMember` (format version 7 and later) gets the following events, and it gets `receipt`
-    // instead of `results`.
-
     case receipt(HubReceipt)
     case joined(HubWelcome)
     case roster(HubRoster)

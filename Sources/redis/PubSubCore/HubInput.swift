@@ -172,7 +172,7 @@ public struct HubBatch: Hashable, Sendable {
 
 /// The body of a `hubInput` frame. Only batches have a response.
 public enum HubInput: Hashable, Sendable {
-    /// A batch from a router that uses the hub protocol of format versions below 7.
+    /// A batch without a member, which every hub refuses.
     case batch(HubBatch)
     /// Ends all subscriptions of these clients.
     case departures([UInt32])

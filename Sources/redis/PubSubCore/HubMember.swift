@@ -1,6 +1,6 @@
 import KVBase
 
-/// A router's side of the hub protocol from format version 7. It follows the hub from node to node, registers the
+/// A router's side of the hub protocol. It follows the hub from node to node, registers the
 /// router's subscriptions at each, and collects the evidence by which `Tenure` decides what they may have missed.
 ///
 /// One batch is in flight at a time, so a request that had no effect can be resent in order.
@@ -96,7 +96,7 @@ public struct HubMember: Sendable {
     private var releaseDeadline: Instant?
 
     /// Whether `node` has sent this member every event since it joined, and may send more.
-    private var isStreaming: Bool
+    private var isStreaming = false
     private var report = HandoverReport()
     private var rosterNumber: UInt64 = 0
     private var leaseEnd = Instant.origin
@@ -109,10 +109,8 @@ public struct HubMember: Sendable {
     /// The clients that have left since the subscriptions were listed for restoring. Their numbers may be reused.
     private var departed: Set<UInt32> = []
 
-    /// `legacyHub` is the node from which the router has been receiving messages below format version 7.
-    public init(id: MemberID, timeout: Nanoseconds, legacyHub: NodeID?, now: Instant) {
-        (self.id, self.timeout) = (id, timeout)
-        (node, isStreaming, patienceEnd) = (legacyHub, legacyHub != nil, now + timeout)
+    public init(id: MemberID, timeout: Nanoseconds, now: Instant) {
+        (self.id, self.timeout, patienceEnd) = (id, timeout, now + timeout)
     }
 
     /// Returns when the next timer expires or the next batch is due, unless an event or new work comes first. `hasWork`
@@ -287,9 +285,6 @@ public struct HubMember: Sendable {
             // The seal follows the tenure's last receipt.
             detach(hasFinished: true, now: now, into: &effects)
             patienceEnd = now + HubTiming.absenceMax
-        case .ended:
-            // This ends a stream from before format version 7.
-            if isStreaming, report.tenure == 0 { effects.append(.closeAll) }
         case .refused(let serial, let isMapStale):
             guard flight?.serial == serial else { return }
             endFlight(hasFinished: true, into: &effects)
@@ -300,7 +295,7 @@ public struct HubMember: Sendable {
             pause(now: now)
             if isMapStale { effects.append(.refreshMap) }
         case .receipt(let receipt): try receive(receipt, now: now, into: &effects)
-        case .results: break
+        case .results, .ended: break
         }
     }
 

@@ -6,24 +6,22 @@ struct SubscriptionBudget: Sendable {
     typealias Subscriber = SubscriptionIndex.Subscriber
 
     private(set) var index = SubscriptionIndex()
-    /// The user that made each subscriber's first subscription. Below format version 7 there are no entries, and all
-    /// subscribers count as one user.
+    /// The user that made each subscriber's first subscription.
     private var users: [Subscriber: String] = [:]
-    /// Each user's number of subscriptions, bytes of names, and distinct patterns. Subscribers without a user count
-    /// under the empty name.
+    /// Each user's number of subscriptions, bytes of names, and distinct patterns.
     private var counts = FairShares<String>()
     private var byteCounts = FairShares<String>()
     private var patternCounts = FairShares<String>()
     /// The number of each user's subscribers to each pattern.
     private var patterns: [String: [Bytes: Int]] = [:]
 
-    func user(of subscriber: Subscriber) -> String? { users[subscriber] }
+    func user(of subscriber: Subscriber) -> String { users[subscriber] ?? "" }
 
     /// Adds all of the subscriptions, or throws and adds none if a limit would be exceeded or a pattern is invalid.
     /// With `isRestored`, the user's share is not checked, only the total: the subscriptions were within the share when
     /// they were made, and may now arrive in any order.
     mutating func insert(
-        _ names: [Bytes], _ kind: SubscriptionKind, for subscriber: Subscriber, user: String?,
+        _ names: [Bytes], _ kind: SubscriptionKind, for subscriber: Subscriber, user: String,
         isRestored: Bool
     ) throws(DatabaseError) {
         var added: [Bytes] = []
@@ -33,7 +31,7 @@ struct SubscriptionBudget: Sendable {
             added.append(name)
         }
         guard !added.isEmpty else { return }
-        let user = index.count(of: subscriber) > 0 ? users[subscriber] : user
+        let user = users[subscriber] ?? user
         try checkSpace(for: added, kind, subscriber, user: user, isRestored: isRestored)
         users[subscriber] = user
         for name in added {
@@ -43,7 +41,7 @@ struct SubscriptionBudget: Sendable {
     }
 
     mutating func remove(_ names: [Bytes], _ kind: SubscriptionKind, for subscriber: Subscriber) {
-        let user = users[subscriber]
+        guard let user = users[subscriber] else { return }
         for name in names where index.contains(name, kind, for: subscriber) {
             index.remove(name, kind, for: subscriber)
             charge(user, name, kind, -1)
@@ -52,14 +50,13 @@ struct SubscriptionBudget: Sendable {
     }
 
     mutating func removeAll(of subscriber: Subscriber) {
-        let user = users.removeValue(forKey: subscriber)
+        guard let user = users.removeValue(forKey: subscriber) else { return }
         for (name, kind) in index.removeAll(of: subscriber) { charge(user, name, kind, -1) }
     }
 
     private mutating func charge(
-        _ user: String?, _ name: Bytes, _ kind: SubscriptionKind, _ sign: Int
+        _ user: String, _ name: Bytes, _ kind: SubscriptionKind, _ sign: Int
     ) {
-        let user = user ?? ""
         counts.add(sign, to: user)
         byteCounts.add(sign * name.count, to: user)
         guard kind == .pattern else { return }
@@ -71,7 +68,7 @@ struct SubscriptionBudget: Sendable {
     }
 
     private func checkSpace(
-        for added: [Bytes], _ kind: SubscriptionKind, _ subscriber: Subscriber, user: String?,
+        for added: [Bytes], _ kind: SubscriptionKind, _ subscriber: Subscriber, user: String,
         isRestored: Bool
     ) throws(DatabaseError) {
         guard index.count(of: subscriber) + added.count <= PubSubLimits.namesMax else {
@@ -80,13 +77,11 @@ struct SubscriptionBudget: Sendable {
         }
         func fits(_ more: Int, _ shares: FairShares<String>, used: Int, limit: Int) -> Bool {
             if isRestored { return used + more <= FairShares<String>.capacity(for: limit) }
-            return more == 0 || shares.admits(more, for: user ?? "", limit: limit, used: used)
+            return more == 0 || shares.admits(more, for: user, limit: limit, used: used)
         }
         func refusal(_ limit: String) -> DatabaseError {
             DatabaseError(
-                .overloaded,
-                user.map { "user '\($0)' has used its share of the cluster's \(limit)" }
-                    ?? "the cluster can have at most \(limit)")
+                .overloaded, "user '\(user)' has used its share of the cluster's \(limit)")
         }
         guard
             fits(

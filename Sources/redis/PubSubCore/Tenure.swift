@@ -14,7 +14,7 @@ struct Tenure: Sendable {
         static let channelsMax = 256
 
         let end: Instant
-        /// The position at which the router's stream stopped; nil for a stream from before format version 7.
+        /// The position at which the router's stream stopped; nil in `sinceOpening`.
         let position: UInt64?
         var channels: Set<Publication> = []
 
@@ -66,8 +66,6 @@ struct Tenure: Sendable {
     /// Whether this is the first tenure in its Raft term.
     private let isFirstInTerm: Bool
     private(set) var isOpen = false
-    /// Whether a router has ever attached.
-    private(set) var hasMembers = false
 
     private var members: [Member] = []
     private var rosterNumber: UInt64 = 0
@@ -106,26 +104,18 @@ struct Tenure: Sendable {
     // MARK: Connections
 
     /// Adds the member if it is new, stops its stream of messages, and binds it to the connection `link`.
-    /// `wasSubscribed` means that the connection has had an unbroken stream by the protocol below format version 7.
-    mutating func attach(
-        _ member: MemberID, on link: Hub.RouterID, wasSubscribed: Bool, now: Instant
-    ) {
-        hasMembers = true
+    mutating func attach(_ member: MemberID, on link: Hub.RouterID, now: Instant) {
         if let former = self.link(of: member), former != link { linkDidClose(former, now: now) }
         if index(of: member) == nil { members.append(Member(id: member, heardAt: now)) }
         let index = index(of: member)!
         stopStream(index, now: now)
         members[index].link = link
-        if wasSubscribed {
-            members[index].absence = Absence(end: now + HubTiming.absenceMax, position: nil)
-        }
     }
 
     /// Stops the stream of the member whose connection has closed. The member stays on the roster, because its lease
     /// may still be valid.
     mutating func linkDidClose(_ link: Hub.RouterID, now: Instant) {
         guard let index = members.firstIndex(where: { $0.link == link }) else { return }
-        if members[index].absence?.position == nil { members[index].absence = nil }
         stopStream(index, now: now)
         members[index].link = nil
     }
@@ -244,9 +234,7 @@ struct Tenure: Sendable {
     private func missed(by member: Member, _ report: HandoverReport) -> [Publication]? {
         if report.isSealed, predecessors.contains(report.tenure) { return sinceOpening?.missed }
         guard let absence = member.absence else { return nil }
-        let isContinued =
-            absence.position.map { report.tenure == id && report.position == $0 }
-            ?? (report.tenure == 0)
+        let isContinued = report.tenure == id && report.position == absence.position
         return isContinued ? absence.missed : nil
     }
 

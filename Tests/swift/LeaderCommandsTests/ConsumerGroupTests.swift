@@ -76,7 +76,7 @@ import ValueCore
     }
 
     /// Below version 8 a consumer has only the one time that older nodes can read.
-    @Test(arguments: [(FormatVersion.seventh, 0), (.eighth, 5_000)])
+    @Test(arguments: [(FormatVersion.lowest, 0), (.eighth, 5_000)])
     func anEmptyReadIsNoActivity(version: FormatVersion, inactive: Int) throws {
         client.store.formatVersion = version
         try client.run("XGROUP CREATE s g 0 MKSTREAM")
@@ -123,16 +123,6 @@ import ValueCore
         let retry = try #require(client.wait?.retry)
         try client.run(change)
         #expect(try client.encodedReply(retry).starts(with: reply.utf8))
-    }
-
-    @Test func groupsNeedTheirFormatVersion() throws {
-        client.store.formatVersion = .sixth
-        try client.expect(
-            """
-            XGROUP CREATE s g 0 MKSTREAM => -ERR
-            KV.XRESTORE s g 0 -1 => -ERR
-            EXISTS s => :0
-            """)
     }
 
     @Test func aStreamWithoutGroupsKeepsItsBytes() throws {

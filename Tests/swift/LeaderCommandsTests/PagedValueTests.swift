@@ -148,11 +148,9 @@ import ValueCore
     }
 
     @Test func elementsAndRepliesAreLimited() throws {
-        // As before format version 7.
-        client.store.allowsLargeFields = false
         let largest = Bytes(repeating: 1, count: CollectionLimits.elementBytesMax)
         for count in 1...9 { #expect(try client.run("RPUSH l", [largest]) == ":\(count)") }
-        for line in ["RPUSH l", "HSET h f", "XADD x * f"] {
+        for line in ["RPUSH l", "XADD x * f"] {
             #expect(try client.run(line, [largest + [1]]) == "-TOOLARGE")
         }
         for line in ["SADD s", "ZADD z 1"] {

@@ -142,11 +142,11 @@ import Testing
         #expect(dropped.hasPassed(Epoch(1), of: id))
     }
 
-    @Test func aStepIsAloneInItsEntryAndNeedsVersionSeven() throws {
+    @Test func aStepIsAloneInItsEntry() throws {
         var queue = RequestQueue()
         let commands = [fence, takeOver, release, decline]
         for command in commands {
-            let isTaken = try command.encoded(for: target, at: .seventh).withUnsafeBytes {
+            let isTaken = try command.encoded(for: target, at: .lowest).withUnsafeBytes {
                 HandoverStep(command) == nil
                     ? queue.write($0, keyHash: nil, .noOne) : queue.writeAlone($0, .noOne)
             }
@@ -158,9 +158,6 @@ import Testing
                 .handoverCommand
         }
         #expect(found == [nil, takeOver, release, nil])
-        for command in [takeOver, release] {
-            #expect(throws: DatabaseError.self) { try command.encoded(for: target, at: .sixth) }
-        }
     }
 
     @Test func waitingLeadersPassTheLeadershipToEveryVoter() {

@@ -26,10 +26,10 @@ private struct MeteredNode {
         }
     }
 
-    mutating func report(withCosts: Bool = true) -> LoadReport {
+    mutating func report() -> LoadReport {
         let shards = shards
         let totals = LoadMeter.GroupTotals(group: group, reads: reads, writes: writes)
-        return meter.report([totals], withCosts: withCosts, now: now) { _, id in
+        return meter.report([totals], now: now) { _, id in
             shards.first { $0.shard.id == id }
         }
     }
@@ -178,10 +178,6 @@ private struct MeteredNode {
         #expect(report.timings?.shards == [8_000, 0] && report.timings?.groups == [8_000])
         let median = try #require(report.shards[0].median)
         #expect((36...64).contains(Self.percent(below: median, of: (0..<5_000).map(Self.key))))
-
-        report = node.report(withCosts: false)
-        #expect(report.shards.map(\.cost) == [reads, LoadCost(reads: 2, writes: 0)])
-        #expect(report.groups == [GroupLoad(group: node.group, reads: 302, writes: 0)])
     }
 
     @Test func theKeyOfAnExpensiveScriptIsTheHottestAndItsTimeFollowsASplit() throws {

@@ -59,7 +59,7 @@ import ValueCore
             (.shard(finish), released(18) { finish.encode(into: &$0) }),
         ]
         for (command, bytes) in forms {
-            #expect(try command.encoded(for: GroupID(1), at: .first) == bytes)
+            #expect(try command.encoded(for: GroupID(1), at: .lowest) == bytes)
             #expect(try commands([bytes]) == [command])
         }
     }
@@ -71,56 +71,24 @@ import ValueCore
         let high = Bytes(repeating: 2, count: Limits.keyBytesMax)
         let shard = owned(low, high)
         let commands: [LogCommand] = [
-            .createShard(shard),
+            .createShard(shard), .dropShard(shard.shard),
             .shard(.split(ShardID(7), Epoch(3), at: low, into: ShardID(8))),
             .shard(.activate(shard.shard, .range, from: GroupID(2), floor: .zero)),
             .shard(.advance(ShardID(7), Epoch(3), from: low, to: high)),
         ]
         for command in commands {
-            #expect(throws: DatabaseError.self) {
-                try command.encoded(for: GroupID(1), at: .first)
-            }
-            let bytes = try command.encoded(for: GroupID(1), at: .second)
+            let bytes = try command.encoded(for: GroupID(1), at: .lowest)
             #expect(try self.commands([bytes]) == [command])
         }
         let logged = released(16) { shard.encode(into: &$0) }
         #expect(try self.commands([logged]) == [.createShard(shard)])
-        // A shard that is there can go, whatever the level.
-        let drop = try LogCommand.dropShard(shard.shard).encoded(for: GroupID(1), at: .first)
-        #expect(drop.count < 100)
-        #expect(shard.shard.range.sizeError(at: .first) != nil)
-        #expect(shard.shard.range.sizeError(at: .second) == nil)
+        #expect(shard.shard.range.sizeError(at: .lowest) == nil)
     }
 
-    /// What the doors let through at a level can be logged there: shard bounds at their edge.
-    @Test(arguments: FormatVersion.allCases)
-    func whatAGroupTakesFitsItsLog(formatVersion: FormatVersion) throws {
-        let most = min(
-            2 * Limits.keyBytesMax, Limits.shardCommandBytesMax(at: formatVersion) - 256)
-        let low = Bytes(repeating: 1, count: most / 2)
-        let shard = owned(low, Bytes(repeating: 2, count: most / 2))
-        #expect(shard.shard.range.sizeError(at: formatVersion) == nil)
-        let commands: [LogCommand] = [
-            .createShard(shard),
-            .shard(.activate(shard.shard, .range, from: GroupID(2), floor: .zero)),
-            .shard(.split(ShardID(7), Epoch(3), at: low, into: ShardID(8))),
-        ]
-        for command in commands {
-            #expect(throws: Never.self) { try command.encoded(for: GroupID(1), at: formatVersion) }
-        }
-    }
-
-    /// Replicas of older programs would refuse it, and differ from those that carry it out.
-    @Test func aRestoreIsLoggedOnceAllProgramsKnowIt() throws {
+    @Test func aRestoreSurvivesTheLog() throws {
         let records = ArchivedRecords(cluster: 1, table: TableID(3), recoveryPoint: .zero)
         let command = LogCommand.shard(.restore(owned([1], [2]).shard, .range, from: records))
-        for formatVersion in FormatVersion.allCases where formatVersion < .fourth {
-            let error = #expect(throws: DatabaseError.self) {
-                try command.encoded(for: GroupID(1), at: formatVersion)
-            }
-            #expect(error?.code == .refused)
-        }
-        let bytes = try command.encoded(for: GroupID(1), at: .fourth)
+        let bytes = try command.encoded(for: GroupID(1), at: .lowest)
         #expect(try commands([bytes]) == [command])
     }
 

@@ -8,11 +8,10 @@ import Testing
 struct ReplicaGuardTests {
     @Test func aConversionMayBePendingUntilTheShardHasRecords() {
         var pending = PendingConversions()
-        func mayInclude(_ isConverted: Bool?, _ formatVersion: FormatVersion = .sixth) -> Bool {
-            pending.mayInclude(
-                ShardID(1), range: .all, isConvertedHash: isConverted, formatVersion: formatVersion)
+        func mayInclude(_ isConverted: Bool?) -> Bool {
+            pending.mayInclude(ShardID(1), range: .all, isConvertedHash: isConverted)
         }
-        #expect(mayInclude(true) && mayInclude(nil) && mayInclude(false, .fifth))
+        #expect(mayInclude(true) && mayInclude(nil))
         #expect(!mayInclude(false))
         pending.didFindRecords(in: ShardID(1), shardCount: 1)
         #expect(!mayInclude(true))

@@ -144,7 +144,6 @@ struct ShardImportTests {
         #expect(verdicts == [false, false, false, !isDropped])
         #expect(hints.stored.isEmpty)
         #expect(throws: DatabaseError.self) { try completes(mark) }
-        #expect(throws: DatabaseError.self) { try mark.encoded(for: GroupID(2), at: .fifth) }
     }
 
     @Test func sourcesAreTriedFromNearToFar() {
@@ -269,9 +268,7 @@ struct ShardImportTests {
                 floor: second, isForLog: isForLog)
             return (try? known.checkSince(of: query, in: state)) != nil
         }
-        #expect(hints.stored.isEmpty, "below level 6")
         #expect(allows(hints, since: first))
-        hints.startStoring()
         hints = try restarted(hints)
         #expect(allows(hints, since: first))
         #expect(!allows(hints, since: second))
@@ -315,17 +312,12 @@ struct ShardImportTests {
         #expect(advance(0, 5).isObsolete(in: empty, applied: LogIndex(4)))
     }
 
-    @Test func theCommandNeedsLevelSix() {
-        #expect(throws: DatabaseError.self) {
-            try LogCommand.ingested(advance(0, 5)).encoded(for: GroupID(2), at: .fifth)
-        }
-    }
-
     @Test func theGateDelaysEverythingFromAnAdvanceOn() throws {
         var writer = ByteWriter()
         writer.write(Sequencer.zero)
         writer.write(UInt32(1))
-        writer.writeRaw(try LogCommand.ingested(advance(0, 5)).encoded(for: GroupID(2), at: .sixth))
+        writer.writeRaw(
+            try LogCommand.ingested(advance(0, 5)).encoded(for: GroupID(2), at: .lowest))
         let payload = writer.take()
         var gate = AppendGate()
         /// How many entries pass. The advance has index 5.

@@ -12,9 +12,6 @@ import Testing
         let parts = try PartFixture()
         let spool = DirectoryStore(path: "\(parts.disk.path)/data-backup")
         try spool.put("changes", [1]) { _ in }
-        var versions = DiskFormatVersions()
-        versions.finalized = .dataBackup
-        parts.context.cluster.formatVersions.written(versions)
         let agent = BackupAgent(
             parts.context, replicas: parts.replicas, disks: [parts.disk], changes: EngineChanges(),
             memoryBytes: 1 << 30)

@@ -22,7 +22,6 @@ private final class MovingShard: ProgramHost {
     let loggedTime = Timestamp(milliseconds: 1)
     let partitioning = Partitioning.range
     let allowsPages = true
-    let allowsLargeFields = true
     let formatVersion = FormatVersion.highest
     let writeBytesMax = Int.max
     let allowsLargeReplies = true
@@ -48,7 +47,7 @@ private final class MovingShard: ProgramHost {
 
     func holds(_ key: Bytes) -> Bool { true }
     func keys(in range: KeyRange, limit: Int) throws(DatabaseError) -> KeyPage {
-        throw KeyListing.needsFormatVersion7
+        throw DatabaseError(.refused, "this host cannot list keys")
     }
     func isUnchanged(_ watched: Program.WatchedKey) -> Bool { true }
     func nextRandom() -> UInt64 { random.next() }

@@ -141,7 +141,7 @@ import Testing
         write(.transact, shard: 2, value: value.take(), to: &whole)
         let transaction = try whole.take().withOperation { (operation) throws(DatabaseError) in
             var reader = ByteReader(operation.value)
-            return EnclosingTransaction(operation, try Transaction(from: &reader), at: .highest)
+            return EnclosingTransaction(operation, try Transaction(from: &reader))
         }
         var holds = ShardHolds()
         holds.begin(ShardID(1))

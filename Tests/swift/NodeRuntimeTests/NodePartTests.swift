@@ -187,7 +187,7 @@ import ValueCore
         #expect(data.store.journal == nil && source.isIdle)
     }
 
-    private func makePulledSnapshots() -> SnapshotTransfers {
+    private func makeSnapshots() -> SnapshotTransfers {
         SnapshotTransfers(
             replica, context,
             transfers: Transfers(context, replicas: parts.replicas) { _, _ in nil },
@@ -195,28 +195,10 @@ import ValueCore
     }
 
     @Test func aLeaderEndsTheSnapshotOfAFollowerThatHasLeft() {
-        let snapshots = makePulledSnapshots()
+        let snapshots = makeSnapshots()
         snapshots.start(for: ReplicaID(2))
         #expect(snapshots.sendingCount == 1)
         parts.run { snapshots.sendingCount == 0 }
         #expect(replica.endedSnapshots == ["the follower has left the group"])
-    }
-
-    @Test(arguments: [true, false])
-    func aPushedSnapshotIsInstalledOnlyWhenItIsWhole(isWhole: Bool) throws {
-        let pushed = PushedSnapshots(replica, context, pulled: makePulledSnapshots())
-        parts.disk.reserveStores(through: data.store.id)
-        var piece = try SnapshotReader(data.store, .init()).read(bytesMax: 1 << 20) { false }.piece
-        piece.isLast = isWhole
-        let chunk = SnapshotChunk(
-            group: replica.group, from: ReplicaID(2), to: replica.id, term: Term(1), snapshot: 1,
-            sequence: 0, position: data.store.state.applied, floor: data.store.state.floor,
-            piece: piece)
-        try pushed.receive(chunk, from: NodeID(2))
-        let store = try #require(pushed.store)
-        #expect(replica.installed.map(\.id) == (isWhole ? [store] : []))
-        guard !isWhole else { return }
-        pushed.drop()
-        #expect(replica.discarded == [store] && pushed.store == nil)
     }
 }

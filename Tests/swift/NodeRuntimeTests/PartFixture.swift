@@ -89,7 +89,7 @@ final class PartFixture {
 }
 
 /// Records what parts ask of a replica.
-final class FakeReplica: PushedSnapshotHost {
+final class FakeReplica: SnapshotSending, SnapshotReceiving {
     let store: ReplicaStore
     let disk: Disk
     let core: Replica
@@ -98,10 +98,6 @@ final class FakeReplica: PushedSnapshotHost {
     let mark = Sequencer.zero
     let lastQueuedEntry = LogIndex(0)
     let needsResync = false
-    let pushedSnapshots: PushedSnapshots? = nil
-    let backlog = Backlog()
-    private(set) var installed: [StoreContents] = []
-    private(set) var discarded: [StoreID] = []
     private(set) var endedSnapshots: [String?] = []
 
     init(_ store: ReplicaStore, on disk: Disk) {
@@ -115,7 +111,6 @@ final class FakeReplica: PushedSnapshotHost {
 
     func nodeOf(_ replica: ReplicaID) -> NodeID? { nil }
     func acceptSender(_ replica: ReplicaID, at sender: NodeID) -> Bool { true }
-    func wake() {}
     func step(_ event: ReplicationCore.Event) {}
     func enqueue(unawaited operation: Bytes) {}
     func logMark(_ waiter: Waiter?) {}
@@ -129,8 +124,8 @@ final class FakeReplica: PushedSnapshotHost {
     func canInstallSnapshot(at position: LogPosition) -> Bool { true }
     func installSnapshot(
         _ contents: StoreContents, from leader: ReplicaID, then completion: @escaping () -> Void
-    ) { installed.append(contents) }
-    func discardSnapshot(in id: StoreID) { discarded.append(id) }
+    ) {}
+    func discardSnapshot(in id: StoreID) {}
     func dropRecords(
         of membership: Membership, in id: StoreID, then completion: @escaping () -> Void
     ) {}

@@ -103,34 +103,12 @@ import ValueCore
         #expect(store.state.shards.count == 0 && store.garbage.count == 1)
     }
 
-    @Test func aSnapshotWaitsForAnEngineThatIsHeldUp() throws {
-        let fixture = try StoreFixture()
-        var state = ByteWriter()
-        fixture.store.state.encode(into: &state)
-        let chunk = SnapshotChunk(
-            group: GroupID(1), from: ReplicaID(2), to: ReplicaID(1), term: Term(1), snapshot: 7,
-            sequence: 0, position: LogPosition(index: LogIndex(9), term: Term(1)), floor: .zero,
-            piece: SnapshotPiece(state: state.take(), records: [([1], [2])]))
-        let receiver = try SnapshotReceiver(first: chunk, store: StoreID(2))
-        fixture.engine.isFull = true
-        receiver.add(chunk)
-        // The sender repeats it.
-        receiver.add(chunk)
-        #expect(try receiver.write(into: fixture.store) == nil && receiver.next == 0)
-        #expect(try fixture.engine.value(of: [0, 0, 0, 2, 1]) == nil)
-        fixture.engine.isFull = false
-        #expect(try receiver.write(into: fixture.store) != nil && receiver.next == 1)
-        #expect(!receiver.hasWaiting)
-        #expect(try fixture.engine.value(of: [0, 0, 0, 2, 1]) == [2])
-    }
-
     @Test func aSnapshotTakesTheStoresPlaceOrNothingChanges() throws {
         let fixture = try StoreFixture()
         let store = fixture.store
         var state = store.state
         state.applied = LogPosition(index: LogIndex(9), term: Term(2))
         let snapshot = StoreContents(id: StoreID(2), state: state)
-        try store.fill(snapshot.id, with: SnapshotPiece(), isFirst: true)
         fixture.engine.isFull = true
         #expect(throws: DatabaseError.self) { try store.install(snapshot) }
         #expect(store.id == StoreID(1) && store.garbage.isEmpty)

@@ -8,11 +8,8 @@ import Testing
 
 @Suite struct ShardReadServerTests {
     /// Returns whether a read up to `end` is postponed if it arrives after the turn's time for such reads has run out.
-    private func isPostponed(to end: Bytes?, at version: FormatVersion) throws -> Bool {
+    private func isPostponed(to end: Bytes?) throws -> Bool {
         let parts = try PartFixture()
-        var versions = DiskFormatVersions()
-        versions.finalized = version
-        parts.context.cluster.formatVersions.written(versions)
         let server = ShardReadServer(parts.context, replicas: GroupReplicas())
         let shareEnd = parts.context.shares.shardReads.end(from: Instant.origin)
         let request = ShardReadRequest(
@@ -25,12 +22,7 @@ import Testing
     }
 
     @Test func aListWaitsForALaterTurnWithOrWithoutAnUpperKey() throws {
-        #expect(try isPostponed(to: [9], at: .bulkTransfers))
-        #expect(try isPostponed(to: nil, at: .bulkTransfers))
-    }
-
-    @Test func aChunkOfACopyBelowFormatVersionSixDoesNotWait() throws {
-        #expect(try isPostponed(to: [9], at: .fifth))
-        #expect(try isPostponed(to: nil, at: .fifth) == false)
+        #expect(try isPostponed(to: [9]))
+        #expect(try isPostponed(to: nil))
     }
 }

@@ -47,7 +47,7 @@ private final class Model {
 
         init(id: MemberID, now: Instant) {
             self.id = id
-            member = HubMember(id: id, timeout: .seconds(5), legacyHub: nil, now: now)
+            member = HubMember(id: id, timeout: .seconds(5), now: now)
         }
     }
 

@@ -20,23 +20,44 @@ private func batch(_ requests: [HubRequest], term number: UInt64 = 1) -> HubBatc
 private final class Driver {
     var hub = Hub(seed: 1)
     var backlogs: [Hub.RouterID: Int] = [:]
-    /// Of the last batch, without its results.
+    /// The events of the last batch, without those by which a router joins.
     private(set) var output = Hub.Output()
+    private var tenures: [Hub.RouterID: TenureID] = [:]
 
+    /// Sends a batch from a router, which joins the hub first if it must.
     @discardableResult
     func send(
         _ requests: [HubRequest], from router: Hub.RouterID = 1, term: UInt64 = 1,
         standing: Hub.Standing = .serving(epoch: Epoch(1), soleSince: nil)
     ) -> [HubResult] {
         output = []
-        hub.receive(
-            .batch(batch(requests, term: term)), from: router, now: .origin,
-            standing: { _ in standing },
-            backlog: { backlogs[$0] ?? 0 }, into: &output)
-        guard case .results(7, let results) = output.last?.event else { return [] }
-        output.removeLast()
-        return results
+        func receipt(for step: MemberStep, _ requests: [HubRequest] = []) -> HubReceipt? {
+            // The router acknowledges every roster in advance.
+            let header = MemberHeader(
+                member: MemberID(router), tenure: tenures[router] ?? 0, rosterNumber: .max,
+                step: step, users: [:])
+            var events = Hub.Output()
+            hub.receive(
+                .memberBatch(header, batch(requests, term: term)), from: router, now: .origin,
+                standing: { _ in standing }, backlog: { backlogs[$0] ?? 0 }, into: &events)
+            for entry in events {
+                switch entry.event {
+                case .receipt(let receipt): return receipt
+                case .joined, .roster: break
+                default: output.append(entry)
+                }
+            }
+            return nil
+        }
+        guard let first = receipt(for: .work, requests) else { return [] }
+        guard first.standing == .detached else { return first.results }
+        tenures[router] = first.tenure
+        #expect(receipt(for: .attach)?.standing == .waiting)
+        #expect(receipt(for: .resume(HandoverReport()))?.standing == .admitted)
+        return receipt(for: .work, requests)?.results ?? []
     }
+
+    func tenure(of router: Hub.RouterID) -> TenureID { tenures[router] ?? 0 }
 
     func errorCode(_ request: HubRequest) -> ErrorCode? {
         if case .failure(let error) = send([request])[0] { error.code } else { nil }
@@ -85,16 +106,17 @@ private final class Driver {
     @Test func subscriptionsEndWithTheirTerm() {
         driver.send([.subscribe(client: 0, .channel, names("a"))], from: 2)
         #expect(driver.send([.publish(publication("a"))], term: 2) == [.counts([0])])
-        #expect(driver.output.map(\.event) == [.ended(term(1))] && driver.output[0].router == 2)
+        #expect(driver.output.map(\.event) == [.sealed(driver.tenure(of: 2), finalSeat: nil)])
+        #expect(driver.output.map(\.router) == [2])
     }
 
     @Test func onlyTheSlowRouterIsCutOff() {
         for router in 1...Hub.RouterID(2) {
             driver.send([.subscribe(client: 0, .channel, names("a"))], from: router)
         }
-        driver.backlogs[1] = PubSubLimits.routerBacklogBytesMax + 1
+        driver.backlogs[1] = 2 * PubSubLimits.routerBacklogBytesMax
         #expect(driver.send([.publish(publication("a"))]) == [.counts([1])])
-        #expect(driver.output.map(\.event) == [.ended(term(1)), .message(publication("a"))])
+        #expect(driver.output.map(\.event) == [.dropped([0]), .message(publication("a"))])
         #expect(driver.hub.subscriptionCount == 1)
     }
 
@@ -136,15 +158,14 @@ private final class Driver {
         #expect(subscribe(301, as: "greedy"))
     }
 
-    @Test func aRouterThatIsNoMemberCannotPublishBesideOne() {
-        let header = MemberHeader(member: 1, tenure: 0, rosterNumber: 0, step: .attach, users: [:])
+    @Test func aRouterThatIsNoMemberCannotPublish() {
+        driver.send([.subscribe(client: 0, .channel, names("a"))])
         var output = Hub.Output()
         driver.hub.receive(
-            .memberBatch(header, batch([])), from: 2, now: .origin,
+            .batch(batch([.publish(publication("a"))])), from: 2, now: .origin,
             standing: { _ in .serving(epoch: Epoch(1), soleSince: nil) }, backlog: { _ in 0 },
             into: &output)
-        driver.send([.publish(publication("a"))])
-        #expect(driver.output.map(\.event) == [.refused(serial: 7, isMapStale: true)])
+        #expect(output.map(\.event) == [.refused(serial: 7, isMapStale: true)])
     }
 
     @Test func aCostlyBatchIsCutShort() {

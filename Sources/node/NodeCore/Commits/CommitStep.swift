@@ -1,4 +1,4 @@
-// The log operations of a large commit. Only leaders create them, from format version 7.
+// The log operations of a large commit. Only leaders create them.
 
 import KVBase
 import ShardCore

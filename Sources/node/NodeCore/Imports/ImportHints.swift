@@ -2,7 +2,7 @@ import KVBase
 import ShardCore
 
 /// Tracks facts about a group's shards that let an import skip work, such as which records the group still has when a
-/// move is reversed. They are gathered while applying the log, and stored from format version 6 on. A snapshot does not
+/// move is reversed. They are gathered while applying the log, and stored with the group's state. A snapshot does not
 /// carry them.
 public struct ImportHints: Sendable {
     private enum Hint: Hashable {
@@ -27,19 +27,14 @@ public struct ImportHints: Sendable {
     /// The shards with an incomplete import whose source group had an unsafe quorum recovery
     /// (`LogCommand.sourceRevived`).
     private var revived: [ShardID] = []
-    private var isStored = false
 
     public init() {}
 
     // MARK: Storage
 
-    /// Makes `stored` return the hints, so that they are persisted. Call it once format version 6 is active.
-    public mutating func startStoring() { isStored = true }
-
-    /// The encoded hints to persist; empty until storing has started. `noTombstones` is left out, because hints are
-    /// written only with the group's state, and a later tombstone would make it stale.
+    /// The encoded hints to persist. `noTombstones` is left out, because hints are written only with the group's state,
+    /// and a later tombstone would make it stale.
     public var stored: Bytes {
-        guard isStored else { return [] }
         var writer = ByteWriter()
         func write(_ id: ShardID, _ tag: Tag, _ floor: Sequencer) {
             writer.write(id)
@@ -55,7 +50,6 @@ public struct ImportHints: Sendable {
     }
 
     public init(from reader: inout ByteReader) throws(DatabaseError) {
-        isStored = true
         while !reader.isAtEnd {
             let id: ShardID = try reader.read()
             let (tag, floor) = (try reader.readUInt8(), try reader.readSequencer())
@@ -82,7 +76,6 @@ public struct ImportHints: Sendable {
         switch command {
         case .sourceRevived where !hasRevivedSource(id):
             revived.append(id)
-            startStoring()
         case .shard(.advance(_, _, _, let end)): isComplete = end == nil
         case .ingested(let range): isComplete = range.to == .end
         default: break

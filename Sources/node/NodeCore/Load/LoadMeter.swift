@@ -53,7 +53,6 @@ public struct LoadMeter: Sendable {
     private var groups: [GroupSlot] = []
     private var keys: KeySampler
     private var window: RateWindow
-    private var reportsCosts = true
 
     public init(seed: UInt64, now: Instant) {
         keys = KeySampler(seed: seed)
@@ -286,13 +285,11 @@ public struct LoadMeter: Sendable {
     // MARK: Reporting
 
     /// Builds the load report, about once a second. `totals` lists the groups led here, in order of their ids. `held` finds a
-    /// shard in such a group, or returns nil if it is gone. Unless `withCosts`, shards are ranked by requests and costs ignore
-    /// sizes, as below format version 6.
+    /// shard in such a group, or returns nil if it is gone.
     public mutating func report(
-        _ totals: [GroupTotals], withCosts: Bool = true, now: Instant,
+        _ totals: [GroupTotals], now: Instant,
         held: (GroupID, ShardID) -> OwnedShard?
     ) -> LoadReport {
-        reportsCosts = withCosts
         recordTotals(totals)
         let measured = Set(totals.lazy.filter(\.isMeasured).map(\.group))
         for index in slots.indices where !slots[index].isMeasured {
@@ -345,15 +342,14 @@ public struct LoadMeter: Sendable {
     }
 
     private func costRates(_ slot: ShardCounters, _ now: Instant) -> CostRates {
-        reportsCosts ? slot.rates(in: window, now: now) : CostRates()
+        slot.rates(in: window, now: now)
     }
 
-    /// Returns the value by which shards are ranked for the report: the leader's CPU cost, or the request rate if costs
-    /// are not reported. It is 0 for a shard that is left out.
+    /// Returns the value by which shards are ranked for the report: the leader's CPU cost. It is 0 for a shard that
+    /// is left out.
     private func rank(_ slot: ShardCounters, _ now: Instant) -> UInt64 {
         let reads = window.rate(slot.reads, since: slot.since, now)
         let writes = window.rate(slot.writes, since: slot.since, now)
-        guard reportsCosts else { return reads + writes }
         let cost = costRates(slot, now).cost(reads: reads, writes: writes).leader
         return reads + writes > 0 || cost >= Self.rareCostMin ? UInt64(max(1, cost)) : 0
     }

@@ -12,11 +12,8 @@ public struct PendingConversions: Sendable {
     public init() {}
 
     /// Whether the shard may still await a hash's fields. `isConvertedHash` is nil if the table is not known.
-    public func mayInclude(
-        _ shard: ShardID, range: KeyRange, isConvertedHash: Bool?, formatVersion: FormatVersion
-    ) -> Bool {
-        range == .all && !filled.contains(shard)
-            && (formatVersion < .hashConversion || isConvertedHash != false)
+    public func mayInclude(_ shard: ShardID, range: KeyRange, isConvertedHash: Bool?) -> Bool {
+        range == .all && !filled.contains(shard) && isConvertedHash != false
     }
 
     /// Records that the shard is not empty. The set is cleared beyond twice the group's `shardCount`, to bound memory.

@@ -26,29 +26,17 @@ public enum LogCommand: Hashable, Sendable {
         case sourceRevived = 23
     }
 
-    /// Throws if a command of `count` bytes, without its header, is too large for the format version.
+    /// Throws if a command of `count` bytes, without its header, is too large.
     private static func check(_ count: Int, at formatVersion: FormatVersion) throws(DatabaseError) {
         let most = Limits.shardCommandBytesMax(at: formatVersion)
         guard count <= most else {
             throw DatabaseError(
                 .refused,
-                "log entry too large: the command has \(count) bytes; the limit is \(most) at"
-                    + " cluster format version \(formatVersion.rawValue)")
+                "log entry too large: the command has \(count) bytes; the limit is \(most)")
         }
     }
 
-    private static func require(_ needed: FormatVersion, at formatVersion: FormatVersion)
-        throws(DatabaseError)
-    {
-        guard needed <= formatVersion else {
-            throw DatabaseError(
-                .refused,
-                "this feature requires cluster format version \(needed.rawValue), but the"
-                    + " cluster is at \(formatVersion.rawValue): see kvctl upgrade status")
-        }
-    }
-
-    /// Encodes the command for the group's log. Throws if the cluster's format version does not allow it.
+    /// Encodes the command for the group's log. Throws if it is too large.
     public func encoded(for group: GroupID, at formatVersion: FormatVersion) throws(DatabaseError)
         -> Bytes
     {
@@ -59,25 +47,19 @@ public enum LogCommand: Hashable, Sendable {
         case .createShard(let owned):
             (code, id, epoch) = (.createShard, owned.shard.id, owned.shard.epoch)
             owned.encode(into: &value)
-        case .dropShard(var shard):
+        case .dropShard(let shard):
             (code, id, epoch) = (.dropShard, shard.id, shard.epoch)
-            // The range is never read, so a shard with long bounds can be dropped at any format version.
-            if shard.range.sizeError(at: formatVersion) != nil { shard.range = .all }
             OwnedShard(shard: shard, partitioning: .range).encode(into: &value)
         case .shard(let command):
-            try Self.require(command.formatVersion, at: formatVersion)
             (code, id, epoch) = (.shard, command.shard, command.epoch)
             command.encode(into: &value)
         case .ingested(let range):
-            try Self.require(.bulkTransfers, at: formatVersion)
             (code, id, epoch) = (.ingested, range.shard, range.epoch)
             range.encode(into: &value)
         case .resync(let reference):
-            try Self.require(.bulkTransfers, at: formatVersion)
             (code, id, epoch) = (.resync, .none, .none)
             value.write(reference)
         case .sourceRevived(let shard, let importing):
-            try Self.require(.bulkTransfers, at: formatVersion)
             (code, id, epoch) = (.sourceRevived, shard, importing)
         }
         try Self.check(value.count, at: formatVersion)

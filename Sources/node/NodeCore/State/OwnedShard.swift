@@ -40,7 +40,7 @@ public struct OwnedShard: Hashable, Sendable {
         indirect case commit(LargeCommit)
     }
 
-    /// The byte that precedes the phase in the encoding of a locked shard, from format version 7.
+    /// The byte that precedes the phase in the encoding of a locked shard.
     private static let lockedMark: UInt8 = 4
 
     public init(shard: Shard, partitioning: Partitioning, phase: ShardPhase = .owned) {

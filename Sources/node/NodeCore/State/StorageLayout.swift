@@ -2,7 +2,7 @@
 //
 // Record:  key   = store 4 (big-endian) | table 4 (big-endian) | routed key
 //          value = sequencer 16 | flags 1 | [deadline 8] | value
-// Part:    key   = store 4 | 00 00 00 00 | shard 4 | part 4, value as of a record (`LargeCommit`). Format version 7.
+// Part:    key   = store 4 | 00 00 00 00 | shard 4 | part 4, value as of a record (`LargeCommit`).
 // State:   key   = store 4 | FF FF FF FF | one letter
 // Catalog: key   = 00 00 00 00 | "g" | group 4 | replica 4, value = store 4
 // Removed: key   = 00 00 00 00 | "x" | group 4 | replica 4, value = ranges still to be deleted
@@ -12,8 +12,8 @@
 //          "q" alone stands in every store of such a replica.
 // Journal: key   = store 4 | FF FF FF FF | "j" | index 8, value: JournalRecord.swift. "j" alone marks a store that keeps one.
 // Owed:    key   = 00 00 00 00 | "o" | group 4 | replica 4, value = index 8 | term 8
-// Frozen:  key   = store 4 | FF FF FF FF | "h" | shard 4, value = epoch 4. Format version 7.
-// Span:    key   = 00 00 00 00 | "m" | first key, value = physical store 4 | end key (`StoreMap`). Format version 7.
+// Frozen:  key   = store 4 | FF FF FF FF | "h" | shard 4, value = epoch 4.
+// Span:    key   = 00 00 00 00 | "m" | first key, value = physical store 4 | end key (`StoreMap`).
 //
 // A *store* is one replica's place in the engine of its disk. A snapshot is received into a new
 // store, and the catalog switches to it in one batch. Overhead per record: 8 + 17 bytes, 2 more in

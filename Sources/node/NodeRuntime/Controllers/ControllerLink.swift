@@ -93,12 +93,8 @@ final class ControllerLink {
         }
         sequence += 1
         let isFirst = sentThrough == ShardID.none
-        var heartbeat = delegate.heartbeat(
+        let heartbeat = delegate.heartbeat(
             sequence: sequence, shards: takeReports(), loadNumber: &loadNumber, isFirst: isFirst)
-        // An older controller would take the padding before this field for a backup report.
-        if (connection.peer?.formatVersions.highest ?? 0) < FormatVersion.loadReports.rawValue {
-            heartbeat.load?.transactionalTables = []
-        }
         connection.send(.nodeHeartbeat) { heartbeat.encode(into: &$0) }
     }
 
@@ -178,11 +174,8 @@ extension ControllerLink: RPCConnectionDelegate {
         isAsked = true
         // The controller judges the registration by the metadata that this node has seen.
         sendStatement(on: connection)
-        // A controller tells others the address from which it sees this node; one of the first release
-        // repeats what it was told.
-        let isFirst = connection.peer?.formatVersions == .first
-        let registration = delegate.registration(
-            reachedAt: isFirst ? connection.localAddress?.host : nil)
+        // A controller tells others the address from which it sees this node.
+        let registration = delegate.registration(reachedAt: nil)
         connection.send(.register) { registration.encode(into: &$0) }
     }
 

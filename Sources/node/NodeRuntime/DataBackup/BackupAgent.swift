@@ -34,15 +34,14 @@ final class BackupAgent {
         (self.changes, self.memoryBytes) = (changes, memoryBytes)
     }
 
-    /// Starts to capture changes, if there is a backup destination and the format version allows it. Without a
-    /// destination, deletes the spool that an earlier process left.
+    /// Starts to capture changes, if there is a backup destination and the node has been admitted, which tells it
+    /// its cluster. Without a destination, deletes the spool that an earlier process left.
     func open() {
-        guard capture == nil, context.formatVersion >= .dataBackup, let disk = disks.first else {
-            return
-        }
+        guard capture == nil, let disk = disks.first else { return }
         guard let destination = context.settings.dataBackup else {
             return disk.worker.submit { [path = disk.path] in ChangeSpool.clear(path) }
         }
+        guard context.cluster.node != .none else { return }
         do throws(DatabaseError) {
             let uploader = try ChangeUploader(
                 destination.archive(of: context.cluster.identity.cluster),

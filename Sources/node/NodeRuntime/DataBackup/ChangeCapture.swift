@@ -6,7 +6,7 @@ import ShardCore
 import StorageAPI
 
 /// Collects the changes that replicas apply, and delivers them to the uploader. It exists when the node has a backup
-/// destination, from format version 4 on. Owned by the node's event loop.
+/// destination. Owned by the node's event loop.
 final class ChangeCapture {
     /// The bytes of collected changes at which they are delivered to the uploader without waiting for the next tick.
     private static let deliveryBytes = 256 << 10

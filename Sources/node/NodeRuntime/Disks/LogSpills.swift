@@ -165,7 +165,7 @@ final class LogSpills {
     }
 
     private func updateLimit(of replica: GroupReplica, shortfall: UInt64 = 0) {
-        guard replica.isRaftGroup, replica.context.formatVersion >= .bulkTransfers else { return }
+        guard replica.isRaftGroup else { return }
         let (size, store) = (replica.disk.size, replica.store)
         let isBehind = queuedBytes > replica.context.limits.spillQueueBytesMax
         let budget = SpillBudget(

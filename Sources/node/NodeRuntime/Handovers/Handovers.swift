@@ -267,8 +267,7 @@ final class Handovers {
     /// Returns the fenced shard whose records this replica must keep for a pending handover when it installs a snapshot
     /// with `state`, or nil. A group takes part in one move at a time, so there is at most one.
     func frozenShard(alsoIn state: GroupState) throws(DatabaseError) -> Shard? {
-        // An upgrade that is not finalized can be rolled back to a release that knows no exchanges.
-        guard !store.isSuspect, context.formatVersion >= .handovers else { return nil }
+        guard !store.isSuspect else { return nil }
         for held in store.state.shards.elements where state.shards[held.shard.id] == held {
             if try isOnlyCopy(held) { return held.shard }
         }

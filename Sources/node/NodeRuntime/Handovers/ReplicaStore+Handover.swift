@@ -32,7 +32,7 @@ extension ReplicaStore {
 
     /// Makes the batch mark a newly fenced shard as ready for a handover, or unmark a fenced shard that has changed.
     func updateFrozenMark(from before: OwnedShard?, to after: OwnedShard?) {
-        guard changes.allowsHandovers, let before, before != after else { return }
+        guard let before, before != after else { return }
         if before.phase == .owned, let after, after.isFenced {
             markFrozen(after.shard)
         } else if before.isFenced {

@@ -74,16 +74,11 @@ final class ArchiveReads {
 
     /// Returns why the shard's records cannot be read from the backup, or an empty string if no problem is known.
     func problem(of shard: ShardID) -> String {
-        guard context.settings.dataBackup != nil || context.formatVersion >= .backupDestinations
-        else {
-            return
-                "node \(context.settings.name) cannot restore the records: backup.destination or data-backup.to is not set on it"
-        }
-        return retries(of: shard)?.problem ?? ""
+        retries(of: shard)?.problem ?? ""
     }
 
     /// Starts reading the shard's next chunk of records from the backup, and passes it to `receive`. It serves quorum
-    /// tables and `ChunkedCopy`. Repeat the call until the chunk arrives, because all readers may be busy.
+    /// tables. Repeat the call until the chunk arrives, because all readers may be busy.
     func ask(
         _ records: ArchivedRecords, for owned: OwnedShard, of group: GroupID, from cursor: Bytes,
         bytesMax: UInt32, then receive: @escaping (ArchivedShard.Chunk) -> Void
@@ -174,8 +169,7 @@ final class ArchiveReads {
             group: group, shard: owned.shard.id, epoch: owned.shard.epoch,
             source: ArchivedShard(
                 owned, keys: records.keys, isRaftGroup: isRaftGroup,
-                omitsClaims: isRaftGroup && isForeign,
-                allowsLargeFields: context.formatVersion >= .largeFields
+                omitsClaims: isRaftGroup && isForeign
             ) {
                 (range, poll) throws(DatabaseError) in
                 guard isRaftGroup else {

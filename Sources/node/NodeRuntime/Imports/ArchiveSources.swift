@@ -29,13 +29,7 @@ final class ArchiveSources {
     /// The listing of the backup from which the shard is restored, or nil if that is not known yet or cannot be opened.
     func listing(for shard: ShardID, of cluster: UInt64) -> ArchiveListing? {
         if let order = orders[shard] { return try? open(order.source) }
-        // Below format version 6 there are no orders, and no other source than the destination.
-        guard
-            cluster == context.cluster.identity.cluster
-                || context.formatVersion < .backupDestinations
-        else {
-            return nil
-        }
+        guard cluster == context.cluster.identity.cluster else { return nil }
         return try? open(RestoreSource(cluster: cluster))
     }
 

@@ -55,8 +55,6 @@ final class ArchivedShard: Sendable {
     /// Whether to skip the records in `_keys` that reserve table names. In another cluster's backup, these records hold
     /// that cluster's table IDs.
     private let omitsClaims: Bool
-    /// Whether to accept the larger collection pages of format version 7, which older replicas may be unable to decode.
-    private let allowsLargeFields: Bool
     private let open: Opening
     private let state = Mutex(State())
     private let result = Mutex<Result<Chunk, DatabaseError>?>(nil)
@@ -64,9 +62,8 @@ final class ArchivedShard: Sendable {
 
     init(
         _ owned: OwnedShard, keys: KeyRange, isRaftGroup: Bool = true, omitsClaims: Bool = false,
-        allowsLargeFields: Bool = false, open: @escaping Opening
+        open: @escaping Opening
     ) {
-        self.allowsLargeFields = allowsLargeFields
         self.omitsClaims = omitsClaims
         self.isRaftGroup = isRaftGroup
         range = owned.shard.range
@@ -201,6 +198,6 @@ final class ArchivedShard: Sendable {
 
     private func contentBytesMax(of body: UnsafeRawBufferPointer) -> Int {
         let isPage = StoredRecord(.zero, body: body)?.value.kind == .page
-        return StoredValue.contentBytesMax(isLargePage: isPage && allowsLargeFields)
+        return StoredValue.contentBytesMax(isLargePage: isPage)
     }
 }

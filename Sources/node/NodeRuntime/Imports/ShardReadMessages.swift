@@ -1,4 +1,4 @@
-// Reading a shard that moves, from its former owner: chunks of the copy, and single keys.
+// Reading a shard that moves, from its former owner: ranges and single keys.
 
 import KVBase
 import NodeCore
@@ -18,8 +18,6 @@ struct ShardReadRequest {
     var from: Bytes
     var to: Bytes?
     var bytesMax: UInt32
-    /// Unused. It stays in the wire format because earlier releases set and read it.
-    var isGentle = false
 
     func encode(into writer: inout ByteWriter) {
         writer.write(source)
@@ -30,7 +28,8 @@ struct ShardReadRequest {
         writer.write(from)
         writer.write(to)
         writer.write(bytesMax)
-        writer.write(isGentle)
+        // An unused flag, which release 0.5 expects.
+        writer.write(false)
     }
 }
 
@@ -44,7 +43,7 @@ extension ShardReadRequest {
         from = try reader.readBytes()
         to = try reader.readOptionalBytes()
         bytesMax = try reader.readUInt32()
-        isGentle = try reader.readBool()
+        _ = try reader.readBool()
     }
 
     /// Creates a request for a single key.
@@ -85,8 +84,6 @@ struct ShardRecords {
     var to: Bytes?
     /// The digest of the records as the former owner's engine holds them.
     var digest: UInt64
-    /// The client p99 latency on the responding node, in percent of its bound (`ForegroundLatency.strain`).
-    var strain: UInt32 = 0
     /// The records in key order, including tombstones.
     var records: [Record]
 
@@ -96,7 +93,8 @@ struct ShardRecords {
         writer.write(error)
         writer.write(to)
         writer.write(digest)
-        writer.write(strain)
+        // An unused field, which release 0.5 expects.
+        writer.write(UInt32(0))
         writer.write(list: records) { writer, record in
             writer.write(record.sequencer)
             writer.write(record.body[0])
@@ -113,7 +111,7 @@ struct ShardRecords {
         error = try reader.readError()
         to = try reader.readOptionalBytes()
         digest = try reader.readUInt64()
-        strain = try reader.readUInt32()
+        _ = try reader.readUInt32()
         records = try reader.readList(elementBytesMin: 25) { (reader) throws(DatabaseError) in
             let sequencer = try reader.readSequencer()
             let flags = try reader.readUInt8()

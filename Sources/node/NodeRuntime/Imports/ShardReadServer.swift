@@ -11,9 +11,6 @@ struct ShardRead {
     var request: ShardReadRequest
     /// The node that gets the response, which may be this one.
     var requester: NodeID
-    /// Whether the scan skips any number of deleted records. A node of the first release needs that, since it treats a
-    /// response without records as the end of the shard.
-    var passesAll = false
     var receivedAt: Instant
 }
 
@@ -41,8 +38,6 @@ final class ShardReadServer {
     }
 
     func receive(_ read: ShardRead) {
-        // A copy asks for one chunk at a time, and discards a late response, so waiting could starve it.
-        if mayBeChunk(read.request) { return respond(read) }
         if waiting.isEmpty {
             if read.receivedAt <= context.shares.shardReads.end(from: read.receivedAt),
                 context.peers.hasSpace(to: read.requester)
@@ -52,12 +47,6 @@ final class ShardReadServer {
             respondToShardReadsLater()
         }
         waiting.append(read)
-    }
-
-    /// Whether the request may come from a `ChunkedCopy`, which runs only below format version 6. There, a list up to
-    /// the end of the key space looks the same.
-    private func mayBeChunk(_ request: ShardReadRequest) -> Bool {
-        request.to == nil && context.formatVersion < .bulkTransfers
     }
 
     private func respondToShardReadsLater() {
@@ -81,17 +70,13 @@ final class ShardReadServer {
     private func respond(_ read: ShardRead) {
         let request = read.request
         guard let replica = replicas[request.source] else { return }
-        let response = records(for: request, passesAll: read.passesAll, at: replica)
-        if mayBeChunk(request) {
-            let bytes = response.records.reduce(0) { $0 + $1.routedKey.count + $1.body.count }
-            replica.disk.scheduler.didServe(bytes: bytes)
-        }
+        let response = records(for: request, at: replica)
         guard read.requester != context.cluster.node else { return ownResponses.append(response) }
         context.peers.send(.shardRecords, to: read.requester) { response.encode(into: &$0) }
     }
 
     /// Reads the requested records of a fenced shard, or returns an error response.
-    private func records(for request: ShardReadRequest, passesAll: Bool, at replica: GroupReplica)
+    private func records(for request: ShardReadRequest, at replica: GroupReplica)
         -> ShardRecords
     {
         do throws(DatabaseError) {
@@ -113,7 +98,7 @@ final class ShardReadServer {
             if let to = request.to, range.end.map({ compareBytes(to, $0) < 0 }) ?? true {
                 range.end = to
             }
-            return try read(range, of: held, request, passesAll: passesAll, at: replica)
+            return try read(range, of: held, request, at: replica)
         } catch {
             if error.fault != nil { replica.disk.report(error) }
             return ShardRecords(target: request.target, token: request.token, error: error)
@@ -121,7 +106,7 @@ final class ShardReadServer {
     }
 
     private func read(
-        _ range: KeyRange, of held: OwnedShard, _ request: ShardReadRequest, passesAll: Bool,
+        _ range: KeyRange, of held: OwnedShard, _ request: ShardReadRequest,
         at replica: GroupReplica
     ) throws(DatabaseError) -> ShardRecords {
         var records: [ShardRecords.Record] = []
@@ -156,8 +141,6 @@ final class ShardReadServer {
                     if let value { _ = add(key, value) }
                 }
             }
-        } else if passesAll {
-            try replica.store.engine.scan(stored, add)
         } else if let stop = try replica.store.engine.scan(
             stored, passing: ListMerge.deletedMax, add)
         {
@@ -166,10 +149,8 @@ final class ShardReadServer {
         if isDamaged {
             throw DatabaseError(.storageFailed, "a record of shard \(held.shard.id) is damaged")
         }
-        var response = ShardRecords(
+        return ShardRecords(
             target: request.target, token: request.token, to: next, records: records)
-        response.strain = context.times.strain
-        return response
     }
 }
 

@@ -105,15 +105,12 @@ final class ShardTransfers: TransferEndpoint {
     func willCommit(_ state: GroupState) {
         let changes = replica.store.changes
         var isSuspect = changes.contents.isSuspect
-        if context.formatVersion >= .bulkTransfers { changes.contents.importHints.startStoring() }
         for applied in changes.commands {
             if changes.contents.importHints.trackQuorumRecovery(
                 applied.command, effect: applied.effect)
             {
                 isSuspect = true
             }
-            // Nothing is ingested below format version 6.
-            if case .shard = applied.command, context.formatVersion < .bulkTransfers { continue }
             isSuspect =
                 applied.command.makesSuspect(replica.id, effect: applied.effect) ?? isSuspect
         }
@@ -145,8 +142,7 @@ final class ShardTransfers: TransferEndpoint {
         defer { setTimer() }
         guard prepare() else { return }
         continueLog()
-        // Followers need no check of the format version: only a leader starts their transfers.
-        let leads = replica.isLeader && context.formatVersion >= .bulkTransfers
+        let leads = replica.isLeader
         if leads, replica.mayCopy { startTransfers() }
         for (shard, transfer) in transfers.sortedByKey {
             guard let cursor = replica.store.state.shards[shard]?.cursor else { continue }

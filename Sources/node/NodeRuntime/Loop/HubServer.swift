@@ -25,9 +25,6 @@ final class HubServer {
 
     func receive(_ input: HubInput, from session: RouterSession) {
         routers[session.generation] = session.connection
-        // A router may learn of a finalized version before this node, but not before the node's disks are marked.
-        let marked = context.cluster.formatVersions.onDisk.mark ?? .first
-        if max(context.formatVersion, marked) >= .hubHandovers { hub.expectsMembers = true }
         resignIfReplaced()
         let cutOffCount = hub.cutOffCount
         var output = Hub.Output()
@@ -70,9 +67,7 @@ final class HubServer {
     private func resignIfReplaced() {
         guard let seat = hub.seat else { return }
         guard let replica = leader(in: seat.term) else { return resign(isFinal: true) }
-        if hub.expectsMembers,
-            (try? replica.store.state.shards.ownedOrLocked(seat.shard, seat.epoch)) == nil
-        {
+        if (try? replica.store.state.shards.ownedOrLocked(seat.shard, seat.epoch)) == nil {
             resign(isFinal: false)
         }
     }

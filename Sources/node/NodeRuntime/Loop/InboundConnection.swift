@@ -100,20 +100,11 @@ final class InboundConnection: RPCConnectionDelegate {
         case (.witness, .node):
             guard let peer = connection.peer, sender != .none else { return }
             handlers.witness.receive(try WitnessStatement(from: &reader), from: peer)
-        case (.snapshotChunk, .node):
-            guard sender != .none else { return }
-            let chunk = try SnapshotChunk(from: &reader)
-            try handlers.services.replicas[chunk.group]?.makePushedSnapshots().receive(
-                chunk, from: sender)
-        case (.snapshotAck, .node):
-            let ack = try SnapshotAck(from: &reader)
-            handlers.services.replicas[ack.group]?.pushedSnapshots?.receive(ack)
         case (.shardRead, .node):
             guard let peer = connection.peer, peer.node != .none else { return }
             handlers.services.shardReads.receive(
                 ShardRead(
                     request: try ShardReadRequest(from: &reader), requester: peer.node,
-                    passesAll: peer.formatVersions == .first,
                     receivedAt: handlers.services.context.now))
         case (.shardRecords, .node):
             let records = try ShardRecords(from: &reader)

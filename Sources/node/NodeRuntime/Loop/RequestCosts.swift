@@ -14,7 +14,6 @@ final class RequestCosts {
     @exclusivity(unchecked) var tableLoads = TableLoads()
     var commandCosts = CommandCosts()
     var aborts = AbortedCommands()
-    var transactionalTables = TransactionalTables()
 
     private let context: NodeContext
     private let replicas: GroupReplicas
@@ -25,11 +24,9 @@ final class RequestCosts {
     @exclusivity(unchecked) private var replication = ReplicationCost()
     private var untimed = UntimedWork()
     private var random: SeededRandom
-    /// Whether CPU clocks are available. They are not in a simulation.
-    private let hasClock: Bool
-    /// Whether the CPU time of request frames and log entries is charged to their requests. Otherwise plain reads and
-    /// writes are only counted.
-    @exclusivity(unchecked) private(set) var isMeasuring = false
+    /// Whether the CPU time of request frames and log entries is charged to their requests. Without CPU clocks, as in a
+    /// simulation, plain reads and writes are only counted.
+    let isMeasuring: Bool
     @exclusivity(unchecked) private var isTimingBatch = false
     @exclusivity(unchecked) private var batch = CostBatch()
     /// The cumulative measured time of all timed evaluations, and the nominal cost (weight) of all requests. The
@@ -49,7 +46,7 @@ final class RequestCosts {
         (self.disks, self.vitals, self.load) = (disks, vitals, load)
         timer = FrameTimer(seed: seed, clock: vitals.threadClock)
         random = SeededRandom(seed: ~seed)
-        hasClock = vitals.processTime > .zero
+        isMeasuring = vitals.processTime > .zero
     }
 
     /// Records a request's nominal cost. Returns it for charging, or zero if the request's CPU time is measured
@@ -68,7 +65,6 @@ final class RequestCosts {
         timer.exclude(time)
         tableLoads.add(time: time, to: table)
         load.add(time: time, to: parts, group: group)
-        guard context.formatVersion >= .measuredLoad else { return }
         // One report carries at most 2.1 s.
         var unreported = time
         while unreported > .zero {
@@ -81,7 +77,7 @@ final class RequestCosts {
     /// Tells the request's router to charge additional `requests` and `bytes` against quotas, beyond what the router
     /// has counted itself. Load accounting is not affected.
     func surcharge(requests: Int = 0, bytes: Int = 0, to table: TableID, for waiter: Waiter) {
-        guard requests > 0 || bytes > 0, context.formatVersion >= .fairShares else { return }
+        guard requests > 0 || bytes > 0 else { return }
         sessions.session(of: waiter)?.report(
             Surcharge(
                 token: UInt32(truncatingIfNeeded: waiter.token), table: table, requests: requests,
@@ -173,7 +169,6 @@ final class RequestCosts {
     }
 
     func endTurn() {
-        isMeasuring = hasClock && context.formatVersion >= .measuredLoad
         guard isMeasuring else { return }
         let metrics = context.metrics
         let otherWork =

@@ -115,7 +115,7 @@ final class RouterSession {
     func takePreparation() -> Preparation { exchange(&preparation, with: Preparation()) }
 
     /// Sends an empty cost report, once per session, so that the router knows before its first requests that it need
-    /// not estimate their costs. Operator tools get none, because their earlier releases reject the frame.
+    /// not estimate their costs. Operator tools get none, because they have no use for the frame.
     func announceCosts() {
         guard !exchange(&hasAnnouncedCosts, with: true), connection.peer?.role == .router else {
             return
@@ -142,8 +142,8 @@ final class RouterSession {
         respond(as: .surcharges) { surcharge.encode(into: &$0) }
     }
 
-    /// Tells a router that a request is delayed, but not lost. Does nothing for operator tools, whose earlier releases
-    /// would reject the message.
+    /// Tells a router that a request is delayed, but not lost. Does nothing for operator tools, which do not
+    /// expect the message.
     func keepAlive(_ waiter: Waiter) {
         if connection.peer?.role == .router { report(.zero, isExecution: true, for: waiter) }
     }

@@ -36,7 +36,6 @@ final class PageSweep {
 
     /// Gives a backlog to each shard that is led here and may have pages, and discards the others. Call it every second.
     func tick() {
-        guard context.formatVersion >= .programs else { return }
         let tables = Set(
             context.cluster.map.tables.elements.filter { $0.database != nil }.map(\.id))
         var count = 0

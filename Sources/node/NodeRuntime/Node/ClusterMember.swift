@@ -80,7 +80,6 @@ final class ClusterMember: ControllerLinkDelegate {
         try identity.write(to: disks.map { ($0.index, $0.path) }, formatVersions)
         context.cluster.written(identity)
         context.cluster.formatVersions.written(formatVersions)
-        // The format version may have been finalized before this node joined.
         services.backup.open()
         reporter.publishStatus()
         context.log.notice(
@@ -139,10 +138,7 @@ final class ClusterMember: ControllerLinkDelegate {
             isControlled: services.controllers.isRegistered,
             mapRevision: known.revision, nodes: known.nodes, tables: known.tables,
             groups: Array(context.cluster.map.groups.elements))
-        // Send a tool only the fields that its format version knows.
-        let formatVersions = connection.peer?.formatVersions ?? .first
-        if keyring.state.number > 0, formatVersions.highest >= FormatVersion.authentication.rawValue
-        {
+        if keyring.state.number > 0 {
             var writer = ByteWriter()
             keyring.state.encode(into: &writer)
             head.security = writer.take()
@@ -150,10 +146,10 @@ final class ClusterMember: ControllerLinkDelegate {
         connection.send(.inventory) { head.encodeHead(into: &$0) }
         for replica in services.replicas.elements {
             var inventory = replica.inventory
-            inventory.isLeaderless =
-                !replica.isRaftGroup
-                && formatVersions.highest >= FormatVersion.quorumTables.rawValue
-            if formatVersions.highest >= FormatVersion.metadataCopies.rawValue {
+            inventory.isLeaderless = !replica.isRaftGroup
+            // Send a tool only the fields that its format version knows.
+            let highest = connection.peer?.formatVersions.highest ?? 0
+            if highest >= FormatVersion.metadataCopies.rawValue {
                 inventory.placements = inventory.shards.compactMap {
                     replica.store.ranges?[$0.shard.id]?.placement
                 }
@@ -196,11 +192,10 @@ final class ClusterMember: ControllerLinkDelegate {
                 context.log.notice(
                     "cluster format version raised",
                     [LogField("level", context.formatVersion.rawValue)])
-                // An old router would go on serving from its last map, and enforce no quotas.
+                // An old router would go on serving from its last map.
                 for session in services.intake.sessions.all {
                     session.connection.closeIfOlder(than: context.formatVersion)
                 }
-                services.backup.open()
             }
             markDisks()
             context.reportSoon()

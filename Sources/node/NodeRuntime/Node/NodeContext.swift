@@ -58,13 +58,6 @@ final class NodeContext {
     /// version never decreases.
     var formatVersion: FormatVersion { cluster.formatVersions.onDisk.finalized }
 
-    /// Whether this node may apply handovers, which pass a shard's records between two groups on one disk. It is true
-    /// once the disks are marked for that format version, since a peer may learn of its finalization before this node
-    /// does, but not before that mark.
-    var allowsHandovers: Bool {
-        max(formatVersion, cluster.formatVersions.onDisk.mark ?? formatVersion) >= .handovers
-    }
-
     func hello(expects: NodeID = .none) -> Hello {
         Hello(
             role: .node, cluster: cluster.identity.cluster, node: cluster.node, expects: expects,

@@ -321,7 +321,6 @@ final class NodeServer: LoopService {
             if replica.disk.isSpent, replica.holdsDroppedTable {
                 replica.disk.releaseReserves()
             }
-            replica.pushedSnapshots?.dropIfUnneeded()
         }
         maintenance.scanShards()
         loadReporter.measure(canReport: controllers.canReport)
@@ -430,7 +429,6 @@ final class NodeServer: LoopService {
     /// Stops all background work, and flushes and closes the disks. Call it after the event loop has ended.
     func close() {
         // Views of an engine must be gone before it closes.
-        for replica in replicas.elements { replica.pushedSnapshots?.cancelSenders() }
         for replica in replicas.elements { replica.snapshots.end() }
         services.programWorkers.close()
         backup.close()

@@ -10,21 +10,16 @@ import ValueCore
 struct EnclosingTransaction {
     /// Replicas apply all effects in one turn. No more of the smallest ones fit into `Limits.atomicBytesMax`.
     private static let effectsMax = Limits.atomicBytesMax / ClientOperation.headerByteCount
+    /// The most bytes of the transaction in the log.
+    private static let bytesMax = Limits.evaluatedTransactionBytesMax
 
     /// The shards of the transaction's operations on tables.
     let otherShards: Set<ShardID>
     private let request: Bytes
-    /// The most bytes of the transaction in the log.
-    private let bytesMax: Int
-    /// The flags that the logged transaction has in addition to those of the request.
-    private let addedFlags: OperationFlags
 
     /// Copies the operation, which must be a valid `transact` with a program.
-    init(_ operation: ClientOperation, _ transaction: Transaction, at version: FormatVersion) {
+    init(_ operation: ClientOperation, _ transaction: Transaction) {
         request = Bytes(operation.bytes)
-        (bytesMax, addedFlags) =
-            version >= .hashPrograms
-            ? (Limits.evaluatedTransactionBytesMax, .exemptsResult) : (Limits.atomicBytesMax, [])
         otherShards = Set(transaction.shards.filter { $0 != transaction.program?.shard })
     }
 
@@ -77,23 +72,23 @@ struct EnclosingTransaction {
             value.writeResult(
                 output.result.encode(), group: program.group, program.shard, program.epoch)
             for effect in output.effects {
-                guard value.count <= bytesMax else { break }
+                guard value.count <= Self.bytesMax else { break }
                 let shard = shards.shard(of: effect.key.bytes).shard
                 value.writeEffect(
                     effect.value, of: effect.key.bytes, group: program.group, shard.id, shard.epoch)
             }
-            guard value.count <= bytesMax else {
+            guard value.count <= Self.bytesMax else {
                 throw DatabaseError(
                     .tooLarge,
                     "transaction too large: with a table, several shards or a KV. read after a"
-                        + " write, its replies and changed records can have at most \(bytesMax) bytes;"
+                        + " write, its replies and changed records can have at most \(Self.bytesMax) bytes;"
                         + " nothing was applied")
             }
             var writer = ByteWriter(reserving: value.count + 64)
             value.bytes.withUnsafeBytes {
                 writer.writeOperation(
                     group: whole.group, shard: whole.shard, epoch: whole.epoch, code: .transact,
-                    flags: whole.flags.subtracting(.conditional).union(addedFlags),
+                    flags: whole.flags.subtracting(.conditional).union(.exemptsResult),
                     number: whole.number, key: whole.key, value: $0)
             }
             return writer.take()

@@ -52,12 +52,12 @@ final class LargeCommits {
 
     var isIdle: Bool { requests.isEmpty && store.lockedShards.isEmpty && heldShards.isEmpty }
 
-    /// Whether the effects are so large that they must be logged in parts, and the format version allows that. On a
-    /// full disk they are still logged at once if they fit `Limits.programWriteBytesMax`.
+    /// Whether the effects are so large that they must be logged in parts. On a full disk they are still
+    /// logged at once if they fit `Limits.programWriteBytesMax`.
     func isNeeded(for effects: [ProgramEffect]) -> Bool {
-        guard CommitParts.exceeds(effects, context.limits.singleCommitBytesMax),
-            context.formatVersion >= .largeCommits
-        else { return false }
+        guard CommitParts.exceeds(effects, context.limits.singleCommitBytesMax) else {
+            return false
+        }
         // A full disk has no room for parts, but must accept the programs that free space.
         return raft.disk.lackOfSpace == nil
             || CommitParts.exceeds(effects, Limits.programWriteBytesMax, recordBytes: 48)

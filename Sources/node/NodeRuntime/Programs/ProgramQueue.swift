@@ -66,11 +66,6 @@ final class ProgramQueue {
         _ operation: ClientOperation, _ waiter: Waiter,
         within transaction: EnclosingTransaction? = nil
     ) throws(DatabaseError) {
-        guard context.formatVersion >= .programs else {
-            throw DatabaseError(
-                .unavailable,
-                "this command requires cluster format version 6: see kvctl upgrade status")
-        }
         var waiter = waiter
         if waiter.acks == .all { try writes.checkVoters() } else { waiter.acks = .majority }
         let program = try Program(operation.value)
@@ -91,12 +86,14 @@ final class ProgramQueue {
             throw DatabaseError(
                 .invalidRequest, "protocol error: only a transaction may use several shards")
         }
+        guard job.code != .wait || program.registration != nil else {
+            throw DatabaseError(.invalidRequest, "protocol error: a wait needs a registration")
+        }
         guard claim.admits(job.byteCount, behind: jobBytes) else {
             return raft.respondNotLeader(waiter)
         }
         if let size = program.transfer {
-            guard context.formatVersion >= .largeCommits, transaction == nil, job.code != .wait
-            else {
+            guard transaction == nil, job.code != .wait else {
                 throw DatabaseError(.invalidRequest, "protocol error: a program must fit a frame")
             }
             guard size.byteCount <= context.memory.claimBytesMax else {
@@ -376,7 +373,6 @@ final class ProgramQueue {
         job.isDelayed = true
         // Reservations are shared with other shards, whose writes must go on.
         job.reservation = KeyReservations.Request()
-        guard context.formatVersion >= .longPrograms else { return }
         let last = job.admitted + Self.delayMax + workers.limits.cpuTime * 2
         job.deadline = min(context.now + ShardCopies.operationWait, last)
     }
@@ -565,7 +561,6 @@ final class ProgramQueue {
 
     /// Tells routers to go on waiting for the long programs, and for the requests behind them.
     private func sendKeepAlives() {
-        guard context.formatVersion >= .longPrograms else { return }
         nextKeepAlive = context.now + Self.keepAliveInterval
         let delayed = jobs.lazy.filter(\.isDelayed).map(\.waiter)
         for waiter in delayed + long.committingWaiters + writes.holds.waiters {

@@ -8,22 +8,16 @@ import WireProtocol
 
 /// Keeps a leader's blocking commands that found nothing, and tells their routers when to attempt them again.
 ///
-/// A *registered* wait gets its response at once and a notice later, and lasts until its router cancels it. Below
-/// `FormatVersion.registeredWaits` a wait is *held* instead: its response is the notice, and comes within a second.
+/// A wait gets its response at once and a notice later, and lasts until its router cancels it.
 final class ProgramWaits {
     private typealias ID = BlockedClients.ID
 
     private struct Entry {
         let waiter: Waiter
         let keyHashes: [UInt64]
-        var isAnswered: Bool
     }
 
     private static let bytesMax = 64 << 20
-    private static let heldMax = Nanoseconds.seconds(1)
-    /// The bit that marks the number of a wait as chosen by the leader. Such a wait is *held*: its response is delayed.
-    /// Routers choose the numbers of registered waits.
-    private static let heldFlag: UInt64 = 1 << 63
     /// The least time for which a cancellation is remembered, since it can overtake the request that it cancels. A
     /// request may be queued for longer, but `endIfCancelled` checks queued requests many times a second.
     private static let cancellationLifetime = Nanoseconds.seconds(10)
@@ -37,7 +31,6 @@ final class ProgramWaits {
     private let intake: RequestIntake
     private var blocked = BlockedClients(bytesMax: ProgramWaits.bytesMax)
     private var entries: [ID: Entry] = [:]
-    private var heldCount: UInt64 = 0
     private var cancelled: (recent: Set<ID>, older: Set<ID>) = ([], [])
     private var isWatchingTurns = false
     /// The awaited keys that will expire, with their expiry times. While there are any, a timer is pending that checks
@@ -57,32 +50,21 @@ final class ProgramWaits {
     func block(_ job: ProgramJob, _ output: ProgramRunner.Output, in owned: OwnedShard) {
         let (program, waiter) = (job.program, job.waiter)
         guard let wait = output.wait, let blocking = program.blocking,
-            intake.sessions[waiter] != nil
+            let number = program.registration, intake.sessions[waiter] != nil
         else { return respond(to: waiter, .finished) }
         let keys = wait.keys.map {
             let routedKey = $0.withUnsafeBytes(owned.partitioning.routedKey)
             return HashedBytes(StorageLayout.key(raft.store.id, owned.shard.table, routedKey))
         }
-        let id: ID
-        if let number = program.registration {
-            id = ID(router: waiter.generation, number: number & ~Self.heldFlag)
-            if endIfCancelled(job) { return }
-            guard blocked.hasRoom(for: id, on: keys, user: program.user) else {
-                return respond(to: waiter, .failed(Self.tooMany))
-            }
-            respond(to: waiter, .blocked(retry: []))
-        } else {
-            heldCount += 1
-            id = ID(router: waiter.generation, number: heldCount | Self.heldFlag)
-            context.loop.schedule(after: min(blocking.duration, Self.heldMax)) { [weak self] in
-                self?.release(id, .blocked(retry: []))
-                self?.remove([id])
-            }
+        let id = ID(router: waiter.generation, number: number)
+        if endIfCancelled(job) { return }
+        guard blocked.hasRoom(for: id, on: keys, user: program.user) else {
+            return respond(to: waiter, .failed(Self.tooMany))
         }
+        respond(to: waiter, .blocked(retry: []))
         forget(id)
         let hashes = keys.map { $0.bytes.withUnsafeBytes { stableHash($0) } }
-        entries[id] = Entry(
-            waiter: waiter, keyHashes: hashes, isAnswered: program.registration != nil)
+        entries[id] = Entry(waiter: waiter, keyHashes: hashes)
         raft.store.awaitedKeys.insert(hashes)
         blocked.add(id, on: keys, role: wait.role, user: program.user, since: blocking.since)
         if expiries.isEmpty, wait.expiry != .never { checkExpiriesLater() }
@@ -92,14 +74,14 @@ final class ProgramWaits {
     /// Responds to a `wait` job and returns true if its router has cancelled it. Otherwise returns false.
     func endIfCancelled(_ job: ProgramJob) -> Bool {
         guard let number = job.program.registration else { return false }
-        let id = ID(router: job.waiter.generation, number: number & ~Self.heldFlag)
+        let id = ID(router: job.waiter.generation, number: number)
         guard cancelled.recent.contains(id) || cancelled.older.contains(id) else { return false }
         respond(to: job.waiter, .finished)
         return true
     }
 
     func cancel(_ number: UInt64, of session: RouterSession) {
-        let id = ID(router: session.generation, number: number & ~Self.heldFlag)
+        let id = ID(router: session.generation, number: number)
         if cancelled.recent.isEmpty, cancelled.older.isEmpty { expireCancellationsLater() }
         cancelled.recent.insert(id)
         remove([id])
@@ -142,7 +124,7 @@ final class ProgramWaits {
         for (key, kind) in raft.store.awaitedKeys.takeWrites() {
             didWrite(key, leaving: kind, isFinal: false)
         }
-        if changedState { lapse { respond(to: $0, .finished) } }
+        if changedState { abandon() }
     }
 
     private func didWrite(_ key: HashedBytes, leaving kind: ValueKind?, isFinal: Bool) {
@@ -164,30 +146,18 @@ final class ProgramWaits {
         }
     }
 
-    /// Ends all waits, because leadership has ended.
-    func abandon() { lapse(answeringHeld: raft.respondNotLeader) }
-
-    private func lapse(answeringHeld answer: (Waiter) -> Void) {
+    /// Ends all waits, and tells their routers to retry.
+    func abandon() {
         guard !isEmpty else { return }
         for id in blocked.all {
-            if id.number & Self.heldFlag == 0 {
-                notify(id, .lapsed)
-            } else if let waiter = takeHeldWaiter(of: id) {
-                answer(waiter)
-            }
+            notify(id, .lapsed)
             forget(id)
         }
         blocked = BlockedClients(bytesMax: Self.bytesMax)
     }
 
     private func wake(_ ids: [ID]) {
-        for id in ids {
-            if id.number & Self.heldFlag == 0 {
-                notify(id, .written)
-            } else {
-                release(id, .finished)
-            }
-        }
+        for id in ids { notify(id, .written) }
         guard !isWatchingTurns, let end = blocked.nextTurnEnd else { return }
         isWatchingTurns = true
         // Turns that begin in quick succession share a timer.
@@ -201,27 +171,12 @@ final class ProgramWaits {
 
     // MARK: Telling routers
 
-    /// Sends a notice about a registered wait to its router. It is sent in order with the responses, so that it cannot
+    /// Sends a notice about a wait to its router. It is sent in order with the responses, so that it cannot
     /// overtake the response to the registration.
     private func notify(_ id: ID, _ cause: WaitNotice.Cause) {
         intake.sessions.session(of: entries[id]!.waiter)?.respond(as: .waitNotices) {
             WaitNotice(number: id.number, cause: cause).encode(into: &$0)
         }
-    }
-
-    /// Sends the delayed response of an unregistered (held) wait, unless it was already sent.
-    private func release(_ id: ID, _ ending: ProgramResult.Ending) {
-        if let waiter = takeHeldWaiter(of: id) { respond(to: waiter, ending) }
-    }
-
-    /// Marks a held wait as answered and returns its waiter, or nil if it is unknown or already answered. The waiter's
-    /// arrival time is reset, so that the time spent blocked does not count as latency.
-    private func takeHeldWaiter(of id: ID) -> Waiter? {
-        guard let entry = entries[id], !entry.isAnswered else { return nil }
-        entries[id]!.isAnswered = true
-        var waiter = entry.waiter
-        waiter.received = context.now.microseconds
-        return waiter
     }
 
     private func respond(to waiter: Waiter, _ ending: ProgramResult.Ending) {

@@ -42,10 +42,6 @@ final class ProgramWorkers {
         init(_ value: Value) { self.value = Mutex(value) }
     }
 
-    /// The cap on program limits below `FormatVersion.longPrograms`, where routers give up on a request after their
-    /// usual deadline.
-    private static let legacyLimits = ProgramLimits(cpuTime: .seconds(1), memoryBytes: 256 << 20)
-
     /// The interpreter of the event loop, which is created for the first program.
     private(set) lazy var engine = LuaEngine()
     let loopThread = LoopThread()
@@ -54,7 +50,7 @@ final class ProgramWorkers {
     private let context: NodeContext
     private let threadClock: @Sendable () -> Nanoseconds
     private let memory: NodeMemory
-    @exclusivity(unchecked) private var configured = ProgramLimits.standard
+    @exclusivity(unchecked) private(set) var limits = ProgramLimits.standard
     private var controllerTerm = Term.none
     private var tickets: [UInt64: Ticket] = [:]
     private var lastID: UInt64 = 0
@@ -68,18 +64,14 @@ final class ProgramWorkers {
         configure(nil, term: .none)
     }
 
-    var limits: ProgramLimits {
-        context.formatVersion >= .longPrograms
-            ? configured : configured.capped(at: Self.legacyLimits)
-    }
-
     /// Adopts the cluster's program limits, or the defaults if `limits` is nil. Ignores them if a controller with a
     /// term above `term` was already heard.
     func configure(_ limits: ProgramLimits?, term: Term) {
         guard term >= controllerTerm else { return }
-        (configured, controllerTerm) = (limits ?? .standard, term)
-        configured.memoryBytes = min(configured.memoryBytes, memory.programBytesMax)
-        memory.withWorkers { $0.largeBytes = configured.memoryBytes }
+        var capped = limits ?? .standard
+        capped.memoryBytes = min(capped.memoryBytes, memory.programBytesMax)
+        (self.limits, controllerTerm) = (capped, term)
+        memory.withWorkers { $0.largeBytes = capped.memoryBytes }
         dispatch()
     }
 
@@ -108,16 +100,13 @@ final class ProgramWorkers {
             idleThreads.append(threads.last!)
         }
         let (id, limits) = (ticket.request.id, limits)
-        let followsSettings = context.formatVersion >= .longPrograms
         var share = limits
         if !ticket.request.isLarge { share.memoryBytes = WorkerSchedule.smallBytes }
         let evaluation = try WorkerEvaluation(
             program, threadClock: threadClock,
             enlarge: { [memory] in memory.withWorkers { $0.enlarge(id) } },
             makeView: { (thread) throws(DatabaseError) in
-                try makeView(
-                    ProgramBudget(
-                        limits, share: share, on: thread, followsSettings: followsSettings))
+                try makeView(ProgramBudget(limits, share: share, on: thread))
             })
         ticket.evaluation = evaluation
         context.metrics.longPrograms.increment()

@@ -55,7 +55,6 @@ final class ShardView: ProgramHost {
 
     let now: Timestamp
     let loggedTime: Timestamp
-    let allowsLargeFields: Bool
     let formatVersion: FormatVersion
     let writeBytesMax: Int
     let allowsLargeReplies: Bool
@@ -82,7 +81,6 @@ final class ShardView: ProgramHost {
     /// The wall clock of the proposal that follows the start of the evaluation, in nanoseconds since 1970.
     private let wallClock: UInt64
     private var former: FormerRecords?
-    private let allowsListing: Bool
     /// The source of key listings. On a worker thread it is created with the view, and on the event loop by the first
     /// listing.
     private var shardKeys: ShardKeys?
@@ -103,7 +101,7 @@ final class ShardView: ProgramHost {
         of raft: RaftDriver, _ writes: WritePipeline, _ programs: ProgramQueue, wallClock: UInt64,
         budget: ProgramBudget
     ) throws(DatabaseError) {
-        let (live, formatVersion) = (raft.store, raft.context.formatVersion)
+        let live = raft.store
         (self.shards, self.basis, self.wallClock, self.budget) = (shards, basis, wallClock, budget)
         owned = shards.main
         replica =
@@ -113,7 +111,6 @@ final class ShardView: ProgramHost {
         engine = isForWorker ? try live.engine.snapshot() : live.engine
         (store, key) = (live.id, isForWorker ? StorageKey() : live.key)
         former = shards.isImporting ? programs.former : nil
-        allowsListing = formatVersion >= .keyspacePrograms
         shardKeys =
             isForWorker ? programs.listings.keys(of: shards.main, in: engine, unapplied: nil) : nil
         clock = writes.clock
@@ -126,14 +123,9 @@ final class ShardView: ProgramHost {
             now = Timestamp(milliseconds: max(clock.floor.time, wallClock) / 1_000_000)
         }
         loggedTime = basis == .applied ? live.state.time : now
-        allowsLargeFields = formatVersion >= .largeFields
-        self.formatVersion = formatVersion
-        if job.transaction != nil, formatVersion >= .hashPrograms {
-            writeBytesMax = Limits.evaluatedTransactionBytesMax
-        } else {
-            writeBytesMax = formatVersion >= .largeCommits ? .max : Limits.programWriteBytesMax
-        }
-        allowsLargeReplies = formatVersion >= .largeCommits && job.transaction == nil
+        formatVersion = raft.context.formatVersion
+        writeBytesMax = job.transaction == nil ? .max : Limits.evaluatedTransactionBytesMax
+        allowsLargeReplies = job.transaction == nil
         replyID = allowsLargeReplies && job.code != .wait ? job.id : nil
         logsReplies = job.code.isWrite
         lackOfSpace = raft.disk.lackOfSpace
@@ -223,7 +215,6 @@ final class ShardView: ProgramHost {
     }
 
     func keys(in range: KeyRange, limit: Int) throws(DatabaseError) -> KeyPage {
-        guard allowsListing else { throw KeyListing.needsFormatVersion7 }
         if let replica, shardKeys == nil {
             if basis == .logged, replica.listings.mayHavePendingWrites(owned.shard.id) {
                 attempt.needsDrain = true

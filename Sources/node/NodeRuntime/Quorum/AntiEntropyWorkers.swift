@@ -100,7 +100,7 @@ final class AntiEntropyWorkers {
     func didHear(of held: HeldRange, from peer: NodeID) {
         if isAssigned(held.shard.id),
             let rival = held.placement.owners.first(where: { node(of: $0, held) == peer }),
-            !held.placement.worker(held.core.id, yieldsTo: rival, at: context.formatVersion)
+            !held.placement.worker(held.core.id, yieldsTo: rival)
         {
             return
         }
@@ -120,8 +120,7 @@ final class AntiEntropyWorkers {
             heardAt[held.shard.id] = context.now
             return false
         }
-        return context.now - heard
-            > held.placement.takeOverDelay(of: held.core.id, at: context.formatVersion)
+        return context.now - heard > held.placement.takeOverDelay(of: held.core.id)
     }
 
     private func review() {
@@ -182,7 +181,7 @@ final class AntiEntropyWorkers {
         }
         kept.update(shard) { entry in
             entry.worker.setPlacement(held.placement)
-            entry.worker.resumesCopies = context.formatVersion >= .bulkTransfers
+            entry.worker.resumesCopies = true
             entry.isPaused = held.placement.joiningOwner.map(replica.snapshots.isHeld) ?? false
             entry.worker.setUnreachable(away, now: context.now)
             entry.worker.pageBytes = IOGrant(rate: entry.scheduler.rate(of: .move)).chunkBytes
@@ -273,7 +272,7 @@ final class AntiEntropyWorkers {
     /// Whether this node's replica should run the shard's anti-entropy, because no owner with precedence over it is
     /// reachable from here.
     private func isFirst(_ held: HeldRange) -> Bool {
-        held.placement.runsAntiEntropy(held.core.id, at: context.formatVersion) {
+        held.placement.runsAntiEntropy(held.core.id) {
             node(of: $0, held).map(context.peers.isOpen) ?? false
         }
     }

@@ -175,9 +175,6 @@ final class QuorumRestores {
         _ held: HeldRange
     ) {
         let placements = context.cluster.map.groups[held.shard.group]?.placements ?? []
-        let content: QuorumRequest.Content =
-            context.formatVersion >= .bulkTransfers
-            ? .refill(entries, after: progress) : .copies(entries)
         for owner in owners {
             lastNumber += 1
             sent[lastNumber] = Sent(
@@ -186,7 +183,7 @@ final class QuorumRestores {
             sendRequest(
                 QuorumRequest(
                     number: lastNumber, replica: owner, shard: held.shard.id,
-                    epoch: held.placement.epoch, content: content),
+                    epoch: held.placement.epoch, content: .refill(entries, after: progress)),
                 placements.first { $0.replica == owner }?.node)
         }
     }

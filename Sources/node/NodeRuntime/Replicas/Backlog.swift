@@ -13,8 +13,6 @@ struct Backlog {
     private(set) var byteCount = 0
     /// Whether the replica accepts no more entries, as of `RaftDriver.claimBacklog`.
     var isFull = false
-    /// The total size of the payloads of all entries that were applied.
-    private(set) var appliedBytes = 0
     /// When the backlog last became non-empty. `lastArrival` is when entries were last added.
     private(set) var firstArrival = Instant.origin
     private(set) var lastArrival = Instant.origin
@@ -41,10 +39,8 @@ struct Backlog {
     }
 
     mutating func didApply(_ count: Int) {
-        let bytes = Self.byteCount(of: entries[..<count])
         fetched = nil
-        byteCount -= bytes
-        appliedBytes += bytes
+        byteCount -= Self.byteCount(of: entries[..<count])
         if count == entries.count {
             entries.removeAll(keepingCapacity: true)
         } else {

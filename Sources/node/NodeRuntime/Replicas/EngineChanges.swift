@@ -64,9 +64,6 @@ final class EngineChanges {
     var ingested: [KeyRange] = []
     /// Whether the batch adds the store to the engine's catalog.
     var entersCatalog = false
-    /// Whether the format version on disk allows handovers. If so, applying a fence also marks its shard as ready for
-    /// one.
-    var allowsHandovers = false
     /// The handover marks to write, which stay out of the change journal. A nil value deletes one.
     var marks: [(key: Bytes, value: Bytes?)] = []
     /// A handover's swap of a key range between two stores. It takes effect after the batch, which must end here.
@@ -132,7 +129,7 @@ final class EngineChanges {
         ingested.removeAll()
         (changedState, movedCursor, changedSweeps) = (false, false, false)
         (entersCatalog, asksForDigest, endsSpan) = (false, false, false)
-        (recordsChanges, allowsHandovers, exchange) = (false, false, nil)
+        (recordsChanges, exchange) = (false, nil)
         marks.removeAll()
         recorded.removeAll(keepingCapacity: true)
         recordedFloors.removeAll()

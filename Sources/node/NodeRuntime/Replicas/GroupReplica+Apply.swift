@@ -50,7 +50,6 @@ extension GroupReplica {
         let (changes, before, began) = (store.changes, store.state.applied, context.now)
         store.begin()
         changes.recordsChanges = services.backup.capture != nil || services.observer != nil
-        changes.allowsHandovers = context.allowsHandovers
         if writes.isAwaited { context.metrics.applyWait.observe(began - raft.backlog.firstArrival) }
         var count = 0
         do throws(DatabaseError) {
@@ -79,9 +78,8 @@ extension GroupReplica {
         if changedState, !store.garbage.isEmpty { services.maintenance.garbage.add(self) }
         if !store.pageBacklogs.isEmpty { services.maintenance.pages.didApply(at: self) }
         step(.applied(store.state.applied.index))
-        legacy.pushed?.dropIfUnneeded()
         if raft.shouldAnnounceLeadership() { services.leaderNotices.announce(self) }
-        if changedState || movedCursor { continueCopies() }
+        if changedState || movedCursor { shardTransfers.poll() }
         if changedState { context.reportSoon() }
         // The engine is still as the batch has left it.
         for command in commands where !store.isSuspect {

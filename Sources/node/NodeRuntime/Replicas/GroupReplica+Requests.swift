@@ -139,7 +139,7 @@ extension GroupReplica {
         }
         try programs.admit(
             program, waiter,
-            within: EnclosingTransaction(operation, transaction, at: context.formatVersion))
+            within: EnclosingTransaction(operation, transaction))
         return true
     }
 

@@ -24,7 +24,6 @@ final class GroupReplica: HandoverReplica, ImportingReplica {
     let lists: ListServer
     let programs: ProgramQueue
     let applier: LogApplier
-    let legacy = LegacyTransfers()
     private(set) lazy var shardTransfers: ShardTransfers = ShardTransfers(
         self,
         ImportServices(
@@ -104,8 +103,6 @@ final class GroupReplica: HandoverReplica, ImportingReplica {
     /// Schedules the replica's first tick. Call it once the node has added the replica to its registry.
     func didRegister() { services.ticker.expectWork(at: restsUntil) }
 
-    func wake() { restsUntil = .origin }
-
     func step(_ event: Event) { step(event, at: context.now) }
 
     func step(_ event: Event, at now: Instant) {
@@ -127,7 +124,7 @@ final class GroupReplica: HandoverReplica, ImportingReplica {
         let hasDiverged = raft.effects.hasDiverged
         let (snapshotsNeeded, roleChanged) = raft.finishEffects(onRefusal: { refusePending() })
         if hasDiverged { return stopDiverged() }
-        for replica in snapshotsNeeded { startSnapshot(to: replica) }
+        for replica in snapshotsNeeded { snapshots.start(for: replica) }
         // Confirmed reads may have held back later writes.
         guard roleChanged else { return writes.respondAlone() }
         if isLeader {
@@ -136,7 +133,6 @@ final class GroupReplica: HandoverReplica, ImportingReplica {
             refusePending()
             writes.didLoseLeadership()
             abandonLeaderWork()
-            legacy.pushed?.cancelSenders()
         }
         context.reportSoon()
     }
@@ -147,19 +143,17 @@ final class GroupReplica: HandoverReplica, ImportingReplica {
         if writes.orphansUntil <= now, !applier.isFetching { writes.failOrphans() }
         if isLeader {
             importer.tick(now)
-            continueCopies()
+            shardTransfers.poll()
         }
-        legacy.pushed?.resume()
         restsUntil = nextWork
     }
 
-    /// The time at which `tick` is next needed, or `.origin` for every tick. That is the case during imports and legacy
-    /// transfers, and while there is a backlog, since applying it may begin an import.
+    /// The time at which `tick` is next needed, or `.origin` for every tick. That is the case during imports, and
+    /// while there is a backlog, since applying it may begin an import.
     private var nextWork: Instant {
         guard !isFailed else { return .distantFuture }
         let isBusy =
-            !raft.backlog.entries.isEmpty || legacy.isBusy(isLeader: isLeader)
-            || isLeader && !(store.imports.isEmpty && importer.isIdle)
+            !raft.backlog.entries.isEmpty || isLeader && !(store.imports.isEmpty && importer.isIdle)
         return isBusy ? .origin : min(raft.core.deadline, writes.orphansUntil)
     }
 
@@ -189,18 +183,10 @@ final class GroupReplica: HandoverReplica, ImportingReplica {
             message, from: leader, term: raft.core.term, last: raft.core.lastPosition)
     }
 
-    /// Passes records from a shard's former owner to the shard copy, program, request or list that asked for them.
+    /// Passes records from a shard's former owner to the program, request or list that asked for them.
     func receive(_ response: ShardRecords) {
-        if legacy.receive(response) || programs.receive(response) { return }
+        if programs.receive(response) { return }
         if let page = importer.receive(response) { lists.finish(page) }
-    }
-
-    /// Continues the shard imports. Call it on the leader at every tick, and on any replica when a shard or cursor
-    /// changes.
-    func continueCopies() {
-        legacy.continueCopy(
-            raft, writes: writes, importer: importer, archiveReads: services.archiveReads)
-        shardTransfers.poll()
     }
 
     /// Evaluates the waiting programs, asks a majority to confirm the turn's reads, and proposes its queued writes to
@@ -262,8 +248,7 @@ final class GroupReplica: HandoverReplica, ImportingReplica {
         raft.refuseAllReads()
         raft.backlog.removeAll()
         abandonLeaderWork()
-        legacy.pushed?.end()
-        wake()
+        restsUntil = .origin
         snapshots.end()
     }
 
@@ -278,7 +263,6 @@ final class GroupReplica: HandoverReplica, ImportingReplica {
     private func abandonLeaderWork() {
         lists.refuseLists()
         importer.abandon()
-        legacy.dropCopy()
         if isFailed { shardTransfers.reset() }
     }
 }

@@ -268,8 +268,7 @@ final class RecordReader {
         guard !raft.core.holdsLease(at: context.now),
             conversions.mayInclude(
                 shard.id, range: shard.range,
-                isConvertedHash: context.cluster.map.tables[shard.table]?.isConvertedHash,
-                formatVersion: context.formatVersion)
+                isConvertedHash: context.cluster.map.tables[shard.table]?.isConvertedHash)
         else { return false }
         var hasRecord = false
         let range = StorageLayout.range(store.id, shard.table, .all)

@@ -140,9 +140,7 @@ final class ReplicaLifecycle {
         observer?.willRemove(replica)
         let store = replica.store
         var ranges = [StorageLayout.range(store.id)] + store.garbage
-        for case let received? in [replica.pushedSnapshots?.store, replica.snapshots.store] {
-            ranges.append(StorageLayout.range(received))
-        }
+        if let received = replica.snapshots.store { ranges.append(StorageLayout.range(received)) }
         let rest = RemovedReplica(
             disk: replica.disk, engineKind: store.engineKind, group: group, replica: id,
             garbage: ranges)

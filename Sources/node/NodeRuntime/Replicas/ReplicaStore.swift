@@ -23,8 +23,8 @@ struct StoreContents {
 /// The records of one replica and the state of its group. No other type writes to them. Its properties reflect what the
 /// engine holds: changes collect in `changes`, and become visible with `commit`.
 ///
-/// The store makes callbacks only to `readers`; all other outcomes are returned to the caller. It is a class, because a
-/// read that lends the engine's bytes would otherwise copy the whole store value.
+/// The store makes no callbacks: all outcomes are returned to the caller. It is a class, because a read that lends
+/// the engine's bytes would otherwise copy the whole store value.
 final class ReplicaStore {
     let group: GroupID
     let replica: ReplicaID
@@ -40,7 +40,6 @@ final class ReplicaStore {
     private(set) var stateBytes: Int
     /// The state of the replica's quorum table ranges; nil unless the replica belongs to a quorum table.
     let ranges: RangeStore?
-    var readers = SnapshotReaders()
     /// The journal of changed keys, kept while another replica pulls a snapshot.
     @exclusivity(unchecked) var journal: ChangeJournal?
     /// Whether `install` has switched to another store, and the switch is not durable yet.
@@ -175,7 +174,6 @@ final class ReplicaStore {
         if let taken = giver.take() { taken.store.contents.retained = taken.retained }
         ranges?.didCommit()
         sizes.record(changes)
-        readers.didCommit(changes)
         contents = next
         guard changes.changedState else { return }
         imports = next.state.imports

@@ -95,14 +95,12 @@ final class WritePipeline {
     /// Queues a write that depends on the stored record. Returns false if it must be retried, because too many responses
     /// are pending or a program waits for the key. Precondition: `store.key` holds its key.
     func admitUpdate(_ operation: ClientOperation, _ waiter: Waiter) throws(DatabaseError) -> Bool {
-        try checkFormatVersion()
-        return try log(operation.bytes, [try subject(operation)], waiter)
+        try log(operation.bytes, [try subject(operation)], waiter)
     }
 
-    /// Decodes the transaction that a router sent in `operation`, and records which tables it uses. Throws if it is
-    /// malformed, too large or carries a result, or if the cluster's format version is too low.
+    /// Decodes the transaction that a router sent in `operation`. Throws if it is malformed, too large or carries a
+    /// result.
     func transaction(in operation: ClientOperation) throws(DatabaseError) -> Transaction {
-        try checkFormatVersion()
         var reader = ByteReader(operation.value)
         let transaction = try Transaction(from: &reader)
         guard transaction.result == nil, !operation.flags.contains(.exemptsResult) else {
@@ -112,9 +110,6 @@ final class WritePipeline {
         guard byteCount <= Limits.atomicBytesMax else {
             throw DatabaseError(
                 .tooLarge, "invalid request size: transaction of \(byteCount) bytes")
-        }
-        costs.transactionalTables.recordTables(of: transaction, now: context.now) {
-            store.state.shards[$0]?.shard.table
         }
         return transaction
     }
@@ -172,17 +167,6 @@ final class WritePipeline {
         writer.writeTransaction(watched: watched, operations: transaction.encodedCount)
         writer.writeRaw(UnsafeRawBufferPointer(rebasing: operation.bytes[writer.count...]))
         return writer.take()
-    }
-
-    /// Throws if the cluster's format version is below 2, because the first release cannot read log entries with
-    /// updates or transactions. A router that sends one has already seen the upgrade, so a retry succeeds soon.
-    private func checkFormatVersion() throws(DatabaseError) {
-        guard context.formatVersion < .loggedUpdates else { return }
-        throw DatabaseError(
-            .unavailable,
-            "this feature requires cluster format version 2, but the cluster is at"
-                + " \(context.formatVersion.rawValue): see kvctl upgrade status"
-        )
     }
 
     /// Returns the key hash, stored size and write demand of the record at `store.key`, for the request queue. Without
@@ -269,8 +253,8 @@ final class WritePipeline {
         }
     }
 
-    /// Queues a control command, such as a shard change, for the log. Throws if the format version does not allow the
-    /// command or the queue is full.
+    /// Queues a control command, such as a shard change, for the log. Throws if it is too large or the queue is
+    /// full.
     func enqueue(_ command: LogCommand, waiter: Waiter) throws(DatabaseError) {
         let isQueued = try command.encoded(for: store.group, at: context.formatVersion)
             .withUnsafeBytes {

@@ -15,7 +15,6 @@ protocol SnapshotSending: HostedReplica {
 /// that holds it.
 protocol SnapshotReceiving: HostedReplica {
     var needsResync: Bool { get }
-    var pushedSnapshots: PushedSnapshots? { get }
     func acceptSender(_ replica: ReplicaID, at sender: NodeID) -> Bool
     func canInstallSnapshot(at position: LogPosition) -> Bool
     func installSnapshot(
@@ -28,22 +27,11 @@ protocol SnapshotReceiving: HostedReplica {
 }
 
 extension GroupReplica: SnapshotSending, SnapshotReceiving {
-    var pushedSnapshots: PushedSnapshots? { legacy.pushed }
-
     func acceptSender(_ replica: ReplicaID, at sender: NodeID) -> Bool {
         raft.acceptSender(replica, at: sender)
     }
 
     // MARK: Leader
-
-    func startSnapshot(to target: ReplicaID) {
-        guard pushedSnapshots?.progressBytes(of: target) == nil else { return }
-        if context.formatVersion >= .bulkTransfers {
-            snapshots.start(for: target)
-        } else {
-            makePushedSnapshots().start(to: target)
-        }
-    }
 
     func logSnapshotStart(to target: ReplicaID, at index: LogIndex) {
         context.log.notice(
@@ -67,15 +55,14 @@ extension GroupReplica: SnapshotSending, SnapshotReceiving {
 
     // MARK: Follower
 
-    /// Whether a snapshot at `position` may be installed: it must advance the replica or resynchronize it. From format
-    /// version 6 the replica's log must not extend past `position`, as the later entries would be kept and may rely on
+    /// Whether a snapshot at `position` may be installed: it must advance the replica or resynchronize it. The
+    /// replica's log must not extend past `position`, as the later entries would be kept and may rely on
     /// slices ingested into the old store.
     func canInstallSnapshot(at position: LogPosition) -> Bool {
         let last = core.lastPosition
         if needsResync, position == last { return true }
         let keepsEntries = last.index > position.index && last.term >= position.term
-        return core.needsSnapshot(at: position)
-            && !(keepsEntries && context.formatVersion >= .bulkTransfers)
+        return core.needsSnapshot(at: position) && !keepsEntries
     }
 
     /// Deletes an abandoned snapshot's store, which must not have been installed or be named by a progress file.
@@ -125,7 +112,6 @@ extension GroupReplica: SnapshotSending, SnapshotReceiving {
         to contents: StoreContents, then completion: @escaping () -> Void
     ) throws(DatabaseError) {
         // This replica may have been elected meanwhile, and be sending snapshots of the old store.
-        pushedSnapshots?.willSwitchStore()
         snapshots.willSwitchStore()
         shardTransfers.reset()
         let frozen = try handovers.frozenShard(alsoIn: contents.state)

@@ -93,7 +93,6 @@ final class SnapshotTarget {
     }
 
     private func proceed(under lease: SnapshotLease) {
-        replica.pushedSnapshots?.drop()
         if copy == nil { begin(into: replica.disk.allocateStore(), from: SnapshotPullProgress()) }
         guard case .copying = phase, let copy else { return }
         space.review(lease, for: copy)

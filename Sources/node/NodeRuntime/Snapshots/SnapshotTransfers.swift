@@ -10,8 +10,8 @@ protocol SnapshotNoticeSender: AnyObject {
     func sendToMembers(_ notice: SnapshotNotice, about member: ReplicaID)
 }
 
-/// Dispatches snapshot messages and timer ticks to a replica's three roles in pulled snapshots (format version 6):
-/// leader, source and target. Its timer runs only while one of them has work.
+/// Dispatches snapshot messages and timer ticks to a replica's three roles in a snapshot: leader, source and
+/// target. Its timer runs only while one of them has work.
 final class SnapshotTransfers: TransferEndpoint, SnapshotNoticeSender {
     let space: SnapshotSpace
     private unowned let replica: any SnapshotSending & SnapshotReceiving
@@ -61,12 +61,9 @@ final class SnapshotTransfers: TransferEndpoint, SnapshotNoticeSender {
 
     // MARK: Leader
 
-    /// The number of snapshots being sent, including pushed ones.
-    var sendingCount: Int { leader.count + (replica.pushedSnapshots?.sendingCount ?? 0) }
-    func progressBytes(of member: ReplicaID) -> UInt64? {
-        leader.progressBytes(of: member)
-            ?? replica.pushedSnapshots?.progressBytes(of: member)
-    }
+    /// The number of snapshots being sent.
+    var sendingCount: Int { leader.count }
+    func progressBytes(of member: ReplicaID) -> UInt64? { leader.progressBytes(of: member) }
 
     func start(for member: ReplicaID) {
         startTimer()
@@ -80,8 +77,7 @@ final class SnapshotTransfers: TransferEndpoint, SnapshotNoticeSender {
 
     // MARK: Target
 
-    /// Whether a pulled or a pushed snapshot is being received.
-    var isReceiving: Bool { orderedIn != nil || replica.pushedSnapshots?.store != nil }
+    var isReceiving: Bool { orderedIn != nil }
     /// The term of the leader that ordered the snapshot which this replica is pulling; nil if none is ordered.
     var orderedIn: Term? { target.orderedIn }
     /// The store into which a snapshot is being copied, if any.
@@ -103,13 +99,9 @@ final class SnapshotTransfers: TransferEndpoint, SnapshotNoticeSender {
 
     // MARK: Messages
 
-    /// Whether this replica handles pulled snapshots, which needs a Raft group and format version 6. Until it sees that
-    /// version it ignores notices, which peers repeat.
-    private var takesPart: Bool { replica.isRaftGroup && context.formatVersion >= .bulkTransfers }
-
     func open(_ query: Bytes, for requester: NodeID) throws(DatabaseError) -> any BlockSource {
         let query = try SnapshotQuery.decode(query)
-        guard takesPart, !replica.isInstallingSnapshot, !replica.store.isSuspect,
+        guard replica.isRaftGroup, !replica.isInstallingSnapshot, !replica.store.isSuspect,
             replica.core.node(of: query.target) == requester
         else {
             throw DatabaseError(
@@ -123,7 +115,7 @@ final class SnapshotTransfers: TransferEndpoint, SnapshotNoticeSender {
 
     func receive(notice bytes: Bytes, from sender: NodeID) throws(DatabaseError) {
         let (member, notice) = try SnapshotNotice.decode(bytes)
-        guard takesPart else { return }
+        guard replica.isRaftGroup else { return }
         startTimer()
         let isFromTarget = replica.core.node(of: member) == sender
         let mayAskForJournal = isFromTarget || sender == replica.leaderNode

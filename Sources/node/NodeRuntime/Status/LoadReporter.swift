@@ -32,30 +32,22 @@ final class LoadReporter {
     /// Builds the next load report; call it every second. `canReport` says whether a controller would receive it.
     func measure(canReport: Bool) {
         let measured = vitals.take()
-        var report = costs.load.report(
-            groupTotals, withCosts: context.formatVersion >= .loadReports, now: context.now
-        ) {
-            group, shard in
+        var report = costs.load.report(groupTotals, now: context.now) { group, shard in
             guard let replica = replicas[group], replica.isLeader,
                 let owned = replica.store.state.shards[shard]
             else { return nil }
             if case .fenced = owned.phase { return nil }
             return owned
         }
-        if context.formatVersion >= .loadReports { report.vitals = measured }
-        report.transactionalTables = costs.transactionalTables.report(now: context.now)
+        report.vitals = measured
         report.blockedGroups = replicas.elements.filter { $0.writes.fullAcks.isBlocked }.map(
             \.group)
         let untimed = costs.update()
         report.timings?.untimed = UInt32(clamping: untimed.cpuTime / 1_000)
         report.timings?.weight = UInt32(clamping: untimed.weight / 1_000)
-        if context.formatVersion < .measuredLoad { report.timings = nil }
         context.peers.measure(now: context.now)
         // A long interruption also breaks the connection to the controller, and must be reported once that is back.
-        if canReport {
-            let links = context.peers.takeReports(now: context.now)
-            if context.formatVersion >= .colocation { report.links = links }
-        }
+        if canReport { report.links = context.peers.takeReports(now: context.now) }
         (latest, number) = (report, number + 1)
     }
 }

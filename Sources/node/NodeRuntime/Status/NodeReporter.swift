@@ -229,7 +229,7 @@ extension GroupReplica {
             members: isLeader && isRaftGroup ? memberReports() : [])
         if let failure = raft.failure, disk.failure == nil { report.failure = failure.message }
         report.hasDiverged = raft.hasDiverged && context.formatVersion >= .witnesses
-        if context.formatVersion >= .bulkTransfers { report.shortage = snapshots.shortage }
+        report.shortage = snapshots.shortage
         return report
     }
 

@@ -24,7 +24,6 @@ final class StrainExchange {
         context.times.advance(to: now)
         let strain = max(context.times.strain, peers.highest(now: now))
         for disk in disks { disk.scheduler.advance(strain: strain) }
-        guard context.formatVersion >= .measuredLoad else { return }
         send(StrainReport(strain: context.times.strain, disturbsClients: disturbsClients))
     }
 

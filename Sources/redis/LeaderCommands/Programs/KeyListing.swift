@@ -12,13 +12,6 @@ public struct KeyListing {
     /// The bytes of memory charged for each key that SCAN collects, in addition to the key's length.
     private static let recordOverheadBytes = 128
 
-    /// The error that `ProgramHost.keys` throws below `FormatVersion.keyspacePrograms`. Unlike the host's other errors,
-    /// a script can catch it.
-    public static let needsFormatVersion7 = DatabaseError(
-        .refused,
-        "KEYS, SCAN and DBSIZE in scripts require cluster format version 7: see kvctl upgrade status"
-    )
-
     /// Returns the error for KEYS, SCAN or DBSIZE in a script or transaction of a database with more than one shard.
     public static func needsOneShard(_ spec: CommandSpec, isSharded: Bool) -> DatabaseError {
         DatabaseError(

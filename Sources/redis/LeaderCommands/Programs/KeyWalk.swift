@@ -59,7 +59,7 @@ struct KeyWalk {
             page = try host.keys(
                 in: KeyRange(start: range.start, end: ownEnd ?? range.end), limit: limit)
         } catch {
-            throw error == KeyListing.needsFormatVersion7 ? error : workspace.fail(error)
+            throw workspace.fail(error)
         }
         var keys: [(key: Bytes, stored: KeyPage.Entry?)] = []
         for entry in page.entries {

@@ -1,5 +1,5 @@
 // Commands and replies that exceed a frame travel in pieces, which their receiver fetches
-// (docs/internals/programs.md#large-programs-and-replies). Format version 7.
+// (docs/internals/programs.md#large-programs-and-replies).
 
 import KVBase
 

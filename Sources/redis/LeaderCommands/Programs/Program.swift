@@ -1,4 +1,4 @@
-// Redis commands that a router sends to the leader of a shard for evaluation. Format version 6.
+// Redis commands that a router sends to the leader of a shard for evaluation.
 
 import KVBase
 import RESP
@@ -30,8 +30,7 @@ public struct Program: Sendable {
     public struct Blocking: Sendable {
         /// When the client was blocked, in nanoseconds since 1970. The oldest waiter is woken first.
         public var since: UInt64
-        /// The longest time that the leader delays its response while the command waits. Unused if the program has a
-        /// `registration`.
+        /// Unused. It stays in the encoding because release 0.5 expects it.
         public var duration: Nanoseconds
 
         public init(since: UInt64, duration: Nanoseconds) {
@@ -40,8 +39,7 @@ public struct Program: Sendable {
         }
     }
 
-    /// The optional fields at the end of a program, each of which begins with its tag. They need at least format
-    /// version 7, because older nodes accept no bytes after the commands.
+    /// The optional fields at the end of a program, each of which begins with its tag.
     private enum Field: UInt8 {
         case convertsHashes = 1
         case user = 2
@@ -65,16 +63,15 @@ public struct Program: Sendable {
     /// the router sends its `KV.` commands as plain operations.
     public var requiresPagedHash = false
     /// Whether the result must list the large inline hashes, which the router may convert to tables. A command that
-    /// exceeds a size limit then ends a pipeline. Needs `FormatVersion.hashPrograms`.
+    /// exceeds a size limit then ends a pipeline.
     public var convertsHashes = false
-    /// Whether a write that is too large for its hash fails the whole transaction, instead of only that command. Needs
-    /// `FormatVersion.hashPrograms`.
+    /// Whether a write that is too large for its hash fails the whole transaction, instead of only that command.
     public var abortsOnOverflow = false
     /// The further shards of a split `_keys` that the program uses, all in the group of its own shard. Only a program
-    /// within a `transact` operation may have any. Needs `FormatVersion.hashPrograms`.
+    /// within a `transact` operation may have any.
     public var otherShards: [Shard] = []
     /// What replies show as the sequencer of an inline hash that the transaction itself has written. The real one is
-    /// issued after the evaluation, and the router substitutes it. Needs `FormatVersion.hashPrograms`.
+    /// issued after the evaluation, and the router substitutes it.
     public var sequencerPlaceholder: Sequencer?
     /// A table that the router knows to be dropped, or `.none`. A key whose record still reserves its name for this
     /// table counts as missing.
@@ -85,19 +82,16 @@ public struct Program: Sendable {
     /// The user's permissions in this database, against which the leader checks the commands that scripts call; nil if
     /// the user has all permissions. Routers check the program's own commands.
     public var rules: [AccessRule]?
-    /// The user's permissions on pub/sub channels; nil if `rules` applies to channels too. Needs
-    /// `FormatVersion.databasePermissions`.
+    /// The user's permissions on pub/sub channels; nil if `rules` applies to channels too.
     public var channelRules: [AccessRule]?
-    /// Whether the result must report the scripts that would have failed in a sharded database. Needs
-    /// `FormatVersion.shardingVerdicts`.
+    /// Whether the result must report the scripts that would have failed in a sharded database.
     public var reportsShardingObstacles = false
-    /// The name of the client's user, by which the leader divides its time fairly among users. Empty below
-    /// `FormatVersion.fairShares`.
+    /// The name of the client's user, by which the leader divides its time fairly among users.
     public var user = ""
     public var watched: [WatchedKey] = []
     public var blocking: Blocking?
     /// The router's number for a blocked command, under which the leader registers the wait and then responds at once.
-    /// If nil, the leader delays its response while the command waits.
+    /// Every `wait` request has one.
     public var registration: UInt64?
     /// Whether the only command has blocked before, so that it keeps waiting while its keys have another type. Needs
     /// `FormatVersion.markedRetries`.
@@ -105,7 +99,7 @@ public struct Program: Sendable {
     /// The commands, encoded in RESP.
     public var commands: Bytes = []
     /// The size of the commands, if they exceed a frame. The leader then fetches them into `pieces`, which may end
-    /// within a command, and `commands` is empty. Needs `FormatVersion.largeCommits`.
+    /// within a command, and `commands` is empty.
     public var transfer: TransferSize?
     public var pieces: [Bytes] = []
     public var scripts = ProgramScripts()
@@ -122,8 +116,8 @@ public struct Program: Sendable {
 
     public func encode() -> Bytes { encodeForQuotas().bytes }
 
-    /// Encodes the program, and also returns how many of the bytes quotas do not count. Quotas charge at most the
-    /// program's size at format version 6, so that an upgrade makes no command cost more.
+    /// Encodes the program, and also returns how many of the bytes quotas do not count. Quotas do not charge
+    /// for the optional fields, so that a new field makes no command cost more.
     public func encodeForQuotas() -> (bytes: Bytes, unchargedBytes: Int) {
         var writer = ByteWriter(reserving: inlineByteCount + 64)
         writer.write(version.rawValue)

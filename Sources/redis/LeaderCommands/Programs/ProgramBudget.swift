@@ -38,7 +38,6 @@ public final class ProgramBudget {
 
     private let thread: any ProgramThread
     private let limits: ProgramLimits
-    private let followsSettings: Bool
     @exclusivity(unchecked) private var share: ProgramLimits
     @exclusivity(unchecked) private var began = Nanoseconds.zero
     @exclusivity(unchecked) private var spent = Nanoseconds.zero
@@ -49,12 +48,7 @@ public final class ProgramBudget {
     @exclusivity(unchecked) private var scriptBytes: Int?
     @exclusivity(unchecked) private var uncheckedSteps = 0
 
-    /// `followsSettings` is false below format version 7, where the settings cannot change the limits.
-    public init(
-        _ limits: ProgramLimits, share: ProgramLimits, on thread: any ProgramThread,
-        followsSettings: Bool = true
-    ) {
-        self.followsSettings = followsSettings
+    public init(_ limits: ProgramLimits, share: ProgramLimits, on thread: any ProgramThread) {
         self.limits = limits
         self.share = share.capped(at: limits)
         self.thread = thread
@@ -115,7 +109,6 @@ public final class ProgramBudget {
     public func didExceed(_ resource: Resource) {
         guard failure == nil else { return }
         let limit: String
-        let condition = followsSettings ? "" : ", which needs cluster format version 7"
         switch resource {
         // The interpreter reports an interruption as a lack of time.
         case .time where scriptBytes != nil && thread.isKilled:
@@ -123,9 +116,9 @@ public final class ProgramBudget {
             return
         case .time where share.cpuTime == limits.cpuTime && !thread.isCancelled:
             limit =
-                "\(limits.cpuTime.count / 1_000_000) ms of CPU time (setting program.time\(condition))"
+                "\(limits.cpuTime.count / 1_000_000) ms of CPU time (setting program.time)"
         case .memory where share.memoryBytes == limits.memoryBytes:
-            limit = "\(limits.memoryBytes >> 20) MiB of memory (setting program.memory\(condition))"
+            limit = "\(limits.memoryBytes >> 20) MiB of memory (setting program.memory)"
         default:
             (hasYielded, failure) = (true, Self.yielded)
             return

@@ -12,8 +12,6 @@ public protocol ProgramHost: AnyObject {
     var partitioning: Partitioning { get }
     /// Whether collections may have pages: the shard must hold whole hash slots, so that a key's pages are in it too.
     var allowsPages: Bool { get }
-    /// Whether a page may exceed the size limit of values, to hold a large hash field. True from format version 7.
-    var allowsLargeFields: Bool { get }
     var formatVersion: FormatVersion { get }
     /// The most bytes of records and pages that one command, script or transaction may write.
     var writeBytesMax: Int { get }

@@ -27,8 +27,7 @@ public struct ProgramResult: Sendable {
         public var isNew: Bool
     }
 
-    /// The optional fields at the end of a result, each of which begins with its tag. They need format version 7,
-    /// because older routers accept no bytes after the messages.
+    /// The optional fields at the end of a result, each of which begins with its tag.
     private enum Field: UInt8 {
         case largeHashes = 1
         case shardingObstacles = 30

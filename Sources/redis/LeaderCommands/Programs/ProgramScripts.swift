@@ -1,7 +1,6 @@
 import KVBase
 
-/// The sources of the scripts that a program calls with EVALSHA, without duplicates. Needs
-/// `FormatVersion.sharedScripts`.
+/// The sources of the scripts that a program calls with EVALSHA, without duplicates.
 public struct ProgramScripts: Sendable {
     public struct Script: Sendable {
         /// The SHA-1 digest of the source in lower-case hexadecimal. Leaders rely on it without hashing the source.

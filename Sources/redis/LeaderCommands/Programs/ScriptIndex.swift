@@ -8,7 +8,7 @@ struct ScriptIndex {
     static let countMax = 1_024
     private static let digestBytes = 40
     private static let userBytes = 8
-    /// The placeholder user of a script that was loaded below format version 7, when users were not recorded.
+    /// The placeholder user of a script whose user was not recorded, as by release 0.4.
     private static let unknownUser = UserKey(hash: 0)
 
     private var scripts: [(digest: ArraySlice<UInt8>, user: UserKey)]
@@ -34,8 +34,7 @@ struct ScriptIndex {
 
     var encodedDigests: Bytes { scripts.reduce(into: []) { $0 += $1.digest } }
 
-    /// The content of the record that lists each script's user. Nil if no user is known, so that the record does not
-    /// exist below format version 7.
+    /// The content of the record that lists each script's user. Nil if no user is known.
     var encodedUsers: Bytes? {
         var writer = ByteWriter()
         for script in scripts.drop(while: { $0.user == Self.unknownUser }) {

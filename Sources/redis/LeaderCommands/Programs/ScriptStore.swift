@@ -1,7 +1,7 @@
 // The scripts that SCRIPT LOAD has stored in a database.
 //
-// Each is a record under its digest in hexadecimal. An index record lists the digests, oldest first. From format
-// version 7, another record lists the users that loaded them.
+// Each is a record under its digest in hexadecimal. An index record lists the digests, oldest first. Another
+// record lists the users that loaded them.
 
 import KVBase
 import RESP

@@ -151,7 +151,6 @@ final class Workspace: RecordStore {
 
     // MARK: RecordStore
 
-    var allowsLargeFields: Bool { host.allowsLargeFields }
     var formatVersion: FormatVersion { host.formatVersion }
 
     func value(of key: Bytes) throws(DatabaseError) -> NewValue? {
@@ -335,8 +334,7 @@ final class Workspace: RecordStore {
 
     private func write(_ value: NewValue?, to key: HashedBytes) throws(DatabaseError) {
         let size = value?.content.count ?? 0
-        let isLargePage = value?.kind == .page && allowsLargeFields
-        guard size <= StoredValue.contentBytesMax(isLargePage: isLargePage) else {
+        guard size <= StoredValue.contentBytesMax(isLargePage: value?.kind == .page) else {
             throw DatabaseError(
                 .tooLarge, "value too large: at most \(Limits.valueBytesMax) bytes are allowed")
         }

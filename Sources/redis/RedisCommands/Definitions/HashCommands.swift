@@ -67,7 +67,7 @@ enum HashCommands {
     static let counters: [DataCommand] = [
         DataCommand(
             spec(
-                "hincrby", arity: 4, [.read, .write], perhaps: .create, needsLoggedUpdates: true,
+                "hincrby", arity: 4, [.read, .write], perhaps: .create,
                 syntax: "table key increment",
                 summary: "increment a record's integer value; returns the result"),
             .update(.modify) { (command) throws(DatabaseError) in
@@ -78,7 +78,6 @@ enum HashCommands {
         DataCommand(
             spec(
                 "hincrbyfloat", arity: 4, [.read, .write], perhaps: .create,
-                needsLoggedUpdates: true,
                 syntax: "table key decimal",
                 summary: "increment by a decimal number; returns the result"),
             .update(.modify) { (command) throws(DatabaseError) in
@@ -168,11 +167,11 @@ enum HashCommands {
 
     private static func spec(
         _ name: String, arity: Int, _ permissions: TablePermissions, perhaps: TablePermissions = [],
-        needsLoggedUpdates: Bool = false, isBarrier: Bool = false, syntax: String, summary: String
+        isBarrier: Bool = false, syntax: String, summary: String
     ) -> CommandSpec {
         CommandSpec(
             name: name, arity: arity, group: .hash, access: .names(permissions, perhaps: perhaps),
-            keyPosition: 1, needsLoggedUpdates: needsLoggedUpdates, isBarrier: isBarrier,
+            keyPosition: 1, isBarrier: isBarrier,
             syntax: syntax,
             summary: summary)
     }

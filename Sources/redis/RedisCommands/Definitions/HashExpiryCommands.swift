@@ -101,7 +101,7 @@ enum HashExpiryCommands {
     ) -> CommandSpec {
         CommandSpec(
             name: name, arity: arity, group: .hash, access: .names(permissions, perhaps: perhaps),
-            keyPosition: 1, needsLoggedUpdates: true, syntax: syntax, summary: summary)
+            keyPosition: 1, syntax: syntax, summary: summary)
     }
 
     // MARK: Arguments

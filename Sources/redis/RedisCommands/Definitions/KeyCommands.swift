@@ -16,7 +16,7 @@ enum KeyCommands {
             summary: "count the given keys that exist, like EXISTS; access times are not tracked"),
         DataCommand(
             spec(
-                "type", arity: 2, .names(.read), needsLoggedUpdates: false,
+                "type", arity: 2, .names(.read),
                 summary: "return the type of a key, or none"),
             .get(.metadata, GetRequest.keys),
             reply: .one { result, writer in
@@ -65,7 +65,7 @@ enum KeyCommands {
 
     private static let delete = DataCommand(
         spec(
-            "del", arity: -2, .names(.write, perhaps: .drop), last: -1, needsLoggedUpdates: false,
+            "del", arity: -2, .names(.write, perhaps: .drop), last: -1,
             syntax: "key [key ...]",
             summary: "delete keys, and drop tables with all their records; returns how many existed"
         ),
@@ -77,7 +77,7 @@ enum KeyCommands {
     private static func exists(_ name: String, summary: String) -> DataCommand {
         DataCommand(
             spec(
-                name, arity: -2, .names(.read), last: -1, needsLoggedUpdates: false,
+                name, arity: -2, .names(.read), last: -1,
                 syntax: "key [key ...]", summary: summary),
             .get(.metadata, GetRequest.keys), reply: .count(existing: true))
     }
@@ -160,12 +160,12 @@ enum KeyCommands {
 
     private static func spec(
         _ name: String, arity: Int, _ access: CommandAccess, last: Int? = nil,
-        needsLoggedUpdates: Bool = true, isBarrier: Bool = false, syntax: String = "key",
+        isBarrier: Bool = false, syntax: String = "key",
         summary: String
     ) -> CommandSpec {
         CommandSpec(
             name: name, arity: arity, group: .generic, access: access, keyPosition: 1,
-            lastKeyPosition: last, needsLoggedUpdates: needsLoggedUpdates, isBarrier: isBarrier,
+            lastKeyPosition: last, isBarrier: isBarrier,
             syntax: syntax, summary: summary)
     }
 }

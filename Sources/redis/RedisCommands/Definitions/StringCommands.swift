@@ -147,7 +147,7 @@ enum StringCommands {
     private static let set = DataCommand(
         CommandSpec(
             name: "set", arity: -3, group: .string, access: .names(.write, perhaps: .read),
-            keyPosition: 1, needsLoggedUpdates: true,
+            keyPosition: 1,
             syntax: "key value [NX|XX] [GET] [EX seconds] [PX milliseconds] [EXAT seconds] "
                 + "[PXAT milliseconds] [KEEPTTL]",
             summary: "set the value of a key; returns nil if the NX or XX condition is not met",
@@ -208,7 +208,7 @@ enum StringCommands {
     ) -> CommandSpec {
         CommandSpec(
             name: name, arity: arity, group: .string, access: .names(permissions), keyPosition: 1,
-            lastKeyPosition: last, keyStep: step, needsLoggedUpdates: true, isBarrier: isBarrier,
+            lastKeyPosition: last, keyStep: step, isBarrier: isBarrier,
             syntax: syntax, summary: summary)
     }
 
