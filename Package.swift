@@ -185,6 +185,7 @@ package.targets += [
     shell("daemon/Configuration", ["KVBase", "SettingsCore", "TextDecoding"]),
     core("daemon/TelemetryCore", ["KVBase"]),
     shell("daemon/Metrics", ["KVBase", "Threads"]),
+    part("daemon/StoreUpgrade", ["KVBase", "ReplicatedLog"]),
     shell("daemon/SystemdSupport", ["KVBase", "Threads", "CSystemd"]),
     shell(
         "daemon/Daemon",
@@ -296,7 +297,7 @@ package.targets += [
             "LSMEngine", "BTreeEngine", "WireProtocol", "EventLoop", "RPC", "Metrics", "Daemon",
             "AdminHTTP", "Configuration", "SystemdSupport", "SecurityCore", "Trust", "BackupCore",
             "ObjectStore", "DataBackup", "TelemetryCore", "CollectionCore", "LeaderCommands",
-            "LuaScripts", "Cryptography", "RESP", "WitnessStore",
+            "LuaScripts", "Cryptography", "RESP", "WitnessStore", "StoreUpgrade",
         ]),
     program("node/kvnode", ["NodeRuntime"]),
 ]
@@ -366,7 +367,7 @@ package.targets += [
             "Metrics", "Daemon", "Trust", "AdminHTTP", "Configuration", "SystemdSupport",
             "FleetCore", "OperatorClient", "CConsole", "BalanceCore", "AdminAPI", "RecordFiles",
             "ValueCore", "TelemetryCore", "HealthCore", "RestoreCore", "ClusterReports",
-            "CollectionCore", "LoadHistory", "TextDecoding", "WitnessStore",
+            "CollectionCore", "LoadHistory", "TextDecoding", "WitnessStore", "StoreUpgrade",
         ]),
     program("controller/kvcontrollerd", ["ControllerRuntime"]),
 ]
@@ -406,7 +407,7 @@ package.targets += [
             "EtcdMetadata", "Cryptography", "ObjectStore", "MetadataBackup", "DataBackup",
             "OperatorClient", "SecurityCore", "SecurityFiles", "Compression", "RecordFiles",
             "AdminAPI", "BackupCore", "HealthCore", "SettingsCore", "DeployCore", "TopologyFile",
-            "Deployment", "Quantities", "MetadataRecovery", "TextDecoding",
+            "Deployment", "Quantities", "MetadataRecovery", "TextDecoding", "StoreUpgrade",
         ]),
     program("cli/kvctl", ["OperatorCommands"]),
     program(
@@ -522,6 +523,7 @@ package.targets += tests([
         "KVBase", "Checksum", "ReplicationCore", "MetadataCore", "ReplicatedLog", "MetadataStore",
         "HTTPClient", "EtcdMetadata", "ControllerCore", "Cryptography", "TestKit",
     ],
+    "StoreUpgradeTests": ["KVBase", "ReplicatedLog", "StoreUpgrade", "TestKit"],
     "HTTPClientTests": ["KVBase", "HTTPClient", "TestKit"],
     "MetadataBackupTests": [
         "KVBase", "HTTPClient", "Checksum", "ObjectStore", "MetadataBackup", "DataBackup",

@@ -40,8 +40,9 @@ extension MetadataRecovery {
             transaction.put(StoreKey.former(former.operation)) { former.encode(into: &$0) }
         }
         for replica in retired.elements { transaction.put(replica) }
-        transaction.changes += FormatUpgrade().changes(
-            to: FormatUpgrade(formatVersion: formatVersion), version: request.version)
+        let marker = FormatVersionMarker(
+            formatVersion: formatVersion.rawValue, version: request.version)
+        transaction.put(FormatVersionMarker.key) { $0.writeRaw(marker.encode()) }
         if let security {
             transaction.put(StoreKey.security) { security.encode(into: &$0) }
         }
@@ -77,7 +78,6 @@ extension MetadataRecovery {
     /// Sets the data backup's retention to its maximum, ten years. Nodes do not know the former value, and with the
     /// default the first controller would immediately delete older backups.
     mutating func keepDataBackup() {
-        guard formatVersion >= .dataBackup else { return }
         let (name, longest) = (RuntimeSetting.dataBackupKeep.name, "3650d")
         settings.append((name, longest))
         observe(
@@ -86,9 +86,10 @@ extension MetadataRecovery {
                 + "kvctl config set \(name) TIME")
     }
 
-    /// The highest format version in the saved metadata or on any node. The saved metadata may predate an upgrade.
+    /// The highest format version in the saved metadata or on any node, and at least `lowest`. The saved metadata may
+    /// predate an upgrade.
     private var formatVersion: FormatVersion {
-        inventories.compactMap { FormatVersion(rawValue: $0.formatVersion) }.reduce(
+        inventories.compactMap { FormatVersion(stored: $0.formatVersion) }.reduce(
             base.formatUpgrade.formatVersion
         ) {
             max($0, $1)

@@ -393,14 +393,11 @@ extension MetadataRecovery {
         guard case .fenced = claim.inventory.ownership, !owners.isEmpty,
             owners.allSatisfy({ $0.epoch > held.epoch.next() && $0.group != claim.group })
         else { return false }
-        let mayBeHandover = inventories.contains {
-            $0.formatVersion >= FormatVersion.handovers.rawValue
-        }
         former.append(
             FormerShard(
                 operation: IDAllocators.take(&nextOperation), shard: held.id, table: held.table,
                 range: held.range, group: claim.group, epoch: held.epoch.next().next(),
-                since: max(1, clock), bytes: 0, departure: mayBeHandover ? .unknown : .copied))
+                since: max(1, clock), bytes: 0, departure: .unknown))
         observe(
             "changed",
             "group \(claim.group) has a former copy of shard \(held.id), epoch \(held.epoch): it "

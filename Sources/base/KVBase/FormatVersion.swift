@@ -1,5 +1,5 @@
-/// The cluster-wide version of all log, record, frame and file formats. A daemon always reads every format that it
-/// supports. It writes those of the finalized version, which advances once all daemons support the next. Each release
+/// The cluster-wide version of all log, record, frame and file formats. A daemon reads the stored formats of every
+/// version. It writes those of the finalized version, which advances once all daemons support the next. Each release
 /// with new formats adds a case; released versions are frozen.
 public enum FormatVersion: UInt8, Comparable, CaseIterable, Sendable {
     /// The formats of release 0.1, which predates format versions.
@@ -20,6 +20,30 @@ public enum FormatVersion: UInt8, Comparable, CaseIterable, Sendable {
     /// The highest format version that this program supports.
     public static let highest = FormatVersion.eighth
 
+    /// The two ways to bring a cluster below `lowest` to this program, for error messages.
+    public static let upgradeAdvice =
+        "Either upgrade to release 0.5 first and run kvctl upgrade finalize, or stop all daemons and "
+        + "start the controllers and nodes with upgrade.offline = true (kvctl cluster upgrade --offline)."
+
+    /// Interprets a stored version number. One below `lowest` counts as `lowest`, whose formats include all earlier
+    /// ones. Returns nil for a number above `highest`.
+    public init?(stored number: UInt8) { self.init(rawValue: max(number, Self.lowest.rawValue)) }
+
+    /// Interprets the finalized version that a controller announces. Throws `.refused` if it is below `lowest`, so that
+    /// a daemon neither joins such a cluster nor raises it.
+    public init(announced number: UInt8) throws(DatabaseError) {
+        guard number >= Self.lowest.rawValue else {
+            throw DatabaseError(
+                .refused,
+                "the cluster is at format version \(number), but \(Product.version) needs "
+                    + "\(Self.lowest.rawValue) or higher. \(Self.upgradeAdvice)")
+        }
+        guard let known = Self(rawValue: number) else {
+            throw DatabaseError(.malformed, "protocol error: unknown format version \(number)")
+        }
+        self = known
+    }
+
     public static func < (a: FormatVersion, b: FormatVersion) -> Bool { a.rawValue < b.rawValue }
 }
 
@@ -39,7 +63,8 @@ public struct FormatVersionRange: Hashable, Sendable {
 
     /// Returns the range of format versions that this program supports in a cluster at `formatVersion`: from
     /// `formatVersion` up to `FormatVersion.highest`.
-    public static func supported(from formatVersion: FormatVersion = .first) -> FormatVersionRange {
+    public static func supported(from formatVersion: FormatVersion = .lowest) -> FormatVersionRange
+    {
         FormatVersionRange(lowest: formatVersion.rawValue, highest: FormatVersion.highest.rawValue)
     }
 
@@ -51,7 +76,7 @@ public struct FormatVersionRange: Hashable, Sendable {
 /// A stored record of the highest format version that a store may contain. It is written before any data of that
 /// version, so that older programs refuse the store. In the metadata, it holds the finalized version.
 public struct FormatVersionMarker: Hashable, Sendable {
-    /// The metadata key of the record, which is absent at format version 1.
+    /// The metadata key of the record, which the stores of release 0.1 lack.
     public static let key = Bytes("level".utf8)
 
     public var formatVersion: UInt8
@@ -79,10 +104,13 @@ public struct FormatVersionMarker: Hashable, Sendable {
         return writer.take()
     }
 
-    /// Returns the marked format version. Throws `.newer`, which stops a daemon permanently, if
-    /// this program does not support it. `location` names the store in that error.
+    /// Whether the marked version is too low for daemons to run at.
+    public var isBelowLowest: Bool { formatVersion < FormatVersion.lowest.rawValue }
+
+    /// Returns the marked format version, or `lowest` for an earlier one. Throws `.newer`, which stops a daemon
+    /// permanently, if this program does not support it. `location` names the store in that error.
     public func known(in location: String) throws(DatabaseError) -> FormatVersion {
-        if let formatVersion = FormatVersion(rawValue: formatVersion) { return formatVersion }
+        if let formatVersion = FormatVersion(stored: formatVersion) { return formatVersion }
         throw DatabaseError(
             .newer,
             "\(location) was written at format version \(formatVersion) by \(version); this is"

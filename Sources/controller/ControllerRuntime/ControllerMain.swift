@@ -1,10 +1,15 @@
+import BuildInfo
 import Configuration
+import ControllerCore
 import Daemon
 import EtcdMetadata
 import Glibc
 import KVBase
+import MetadataCore
 import MetadataStore
 import Metrics
+import SecurityCore
+import StoreUpgrade
 import SystemdSupport
 import Trust
 
@@ -121,6 +126,7 @@ public enum ControllerMain {
             "backup.keep", .duration(.seconds(60)...(.seconds(3_650 * 86_400))),
             default: "7d", reloads: true,
             help: "Retention period of the metadata backup; older revisions are deleted."),
+        Setting(StoreUpgrade.setting, .boolean, default: "false", help: StoreUpgrade.settingHelp),
     ]
 
     /// Runs the daemon; never returns.
@@ -137,15 +143,15 @@ public enum ControllerMain {
         pages.add(to: daemon)
         let backupMetrics = BackupMetrics(daemon.metrics)
         do throws(DatabaseError) {
-            let own = try ControllerServerSettings(daemon.settings)
-            // The metadata may be from a newer release, so this is checked before anything is changed.
-            if let etcd = own.etcd {
-                try EtcdTransfer.refuseNewer(etcd.etcd)
-            } else {
-                try own.files.refuseNewer(in: own.startAction)
+            let upgrade = StoreUpgrade(
+                isAllowed: daemon.settings.boolean(StoreUpgrade.setting), program: BuildInfo.version
+            )
+            var own = try ControllerServerSettings(daemon.settings)
+            own.metadataUpgrade = { (state, security) throws(DatabaseError) in
+                try upgrade.metadataTransaction(
+                    security: Security.changes(founding: security), record: state.get)
             }
-            try createDirectory(own.dataDirectory)
-            try own.files.settle(own.startAction)
+            try prepareStore(own, upgrade)
             if let staleness = own.staleness { log.warning(staleness) }
             let credentials = try Credentials(own.keyring)
             daemon.setCredentials(credentials)
@@ -154,7 +160,7 @@ public enum ControllerMain {
             }
             pages.console.add(to: daemon, hosts: own.keyring.hosts) { metrics.isServing.value == 1 }
             try daemon.startAdmin()
-            try daemon.serve { (loop) throws(DatabaseError) in
+            try daemon.serve { [own] (loop) throws(DatabaseError) in
                 let server = try ControllerServer(
                     settings: own, credentials: credentials, loop: loop, log: log, metrics: metrics,
                     raftMetrics: raftMetrics, backupMetrics: backupMetrics, pages: pages,
@@ -174,6 +180,31 @@ public enum ControllerMain {
         }
         daemon.ready { metrics.sentence(raftMetrics, obstacle: pages.obstacle) }
         daemon.runUntilStopped()
+    }
+
+    /// Refuses a store whose format is too new or too old before anything is changed. Then prepares the data directory,
+    /// and raises the marker of an old replica. The metadata itself is raised by the first takeover.
+    private static func prepareStore(
+        _ own: ControllerServerSettings, _ upgrade: StoreUpgrade
+    ) throws(DatabaseError) {
+        var raised: MetadataRaftIdentity?
+        if let etcd = own.etcd {
+            try EtcdTransfer.checkFormat(etcd.etcd) { (marker) throws(DatabaseError) in
+                _ = try upgrade.replacement(for: marker, in: "the metadata in etcd")
+            }
+        } else {
+            try own.files.refuseNewer(in: own.startAction)
+            let directory = own.files.replicaDirectory(for: own.startAction)
+            if var identity = try MetadataRaftFiles.identity(in: directory),
+                let marker = try upgrade.replacement(for: identity.mark, in: directory)
+            {
+                identity.mark = marker
+                raised = identity
+            }
+        }
+        try createDirectory(own.dataDirectory)
+        try own.files.settle(own.startAction)
+        if let raised { try MetadataRaftFiles(directory: own.files.quorum).write(raised) }
     }
 
     private static func checkFiles(_ settings: Settings) throws(DatabaseError) {

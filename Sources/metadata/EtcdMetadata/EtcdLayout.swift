@@ -94,7 +94,7 @@ struct EtcdLayout: Hashable, Sendable {
 /// etcd revision and rewrites it, which serializes all mutations.
 struct EtcdHead: Hashable, Sendable {
     private static let version: UInt8 = 1
-    /// The encoding version of a head that ends with a `FormatVersionMarker`. The first release cannot read it.
+    /// The encoding version of a head that ends with a `FormatVersionMarker`.
     private static let markedVersion: UInt8 = 2
 
     /// The first byte of the head key's value while a migration into etcd is staged. It is followed by the migration ID
@@ -150,7 +150,7 @@ struct EtcdHead: Hashable, Sendable {
     /// For a mutation too large for one etcd transaction, its number of parts and the next part to apply to the data
     /// keys. Nil once all are applied, and for other mutations.
     var staged: Staged?
-    /// The marker of the finalized format version. Nil at version 1.
+    /// The marker of the finalized format version. Nil until a cluster is created, and in a head of release 0.1.
     var mark: FormatVersionMarker?
 
     struct Staged: Hashable, Sendable {

@@ -44,18 +44,23 @@ public struct EtcdTransfer: Sendable {
         }
     }
 
-    /// Throws `.newer` if a later release wrote the metadata in etcd. It ignores all other errors, so an etcd that does
-    /// not respond within 2 s passes.
-    public static func refuseNewer(_ settings: EtcdSettings) throws(DatabaseError) {
+    /// Passes the format version marker of the metadata in etcd to `check`, or nil if the metadata has none. Throws
+    /// `.newer` if a later release wrote it. Does nothing if there is no metadata, or if etcd does not respond within 2 s.
+    public static func checkFormat(
+        _ settings: EtcdSettings, _ check: (FormatVersionMarker?) throws(DatabaseError) -> Void
+    ) throws(DatabaseError) {
         var hasty = settings
         (hasty.attemptTimeout, hasty.totalTimeout) = (.seconds(1), .seconds(2))
+        let found: EtcdHead.Mark
         do throws(DatabaseError) {
-            if let record = try EtcdTransfer(hasty).headRecord() {
-                _ = try EtcdHead.Mark(record.value)
-            }
+            guard let record = try EtcdTransfer(hasty).headRecord() else { return }
+            found = try EtcdHead.Mark(record.value)
         } catch {
             if error.fault == .newer { throw error }
+            return
         }
+        // The first controller of a new cluster writes the head for its lease, before any record.
+        if case .head(let head) = found, head.revision != .none { try check(head.mark) }
     }
 
     /// The records whose keys begin with one of `prefixes`, as etcd holds them at this moment.

@@ -17,7 +17,7 @@ public struct MetadataRaftIdentity: Hashable, Sendable {
     public var replica: ReplicaID
     /// The controller's name when the directory was created.
     public var name: String
-    /// The directory's format version marker, which is nil at version 1.
+    /// The directory's format version marker, which release 0.1 did not store.
     public var mark: FormatVersionMarker?
 
     public init(cluster: UInt64, replica: ReplicaID, name: String, mark: FormatVersionMarker? = nil)
@@ -45,8 +45,7 @@ public final class MetadataRaftFiles: Sendable {
     private let lock: DirectoryLock
     private let logStorage: any MetadataLogStorage
     private static let magic: UInt64 = 0x3130_4D55_5251_4B52  // "RKQRUM01"
-    /// The magic of an identity file that includes a `FormatVersionMarker`. Programs that support only format version 1
-    /// refuse such a file.
+    /// The magic of an identity file that includes a `FormatVersionMarker`.
     private static let markedMagic: UInt64 = 0x3230_4D55_5251_4B52  // "RKQRUM02"
     private static let snapshotMagic: UInt64 = 0x3130_504E_5351_4B52  // "RKQSNP01"
 

@@ -66,10 +66,13 @@ public struct MoveFiles: Sendable {
 
     /// Throws `.newer` if a later release wrote the replica that this controller is about to use. Changes nothing.
     public func refuseNewer(in startAction: MetadataStartAction) throws(DatabaseError) {
-        guard case .embedded(let move, adopts: true) = startAction else {
-            return try MetadataRaftFiles.refuseNewer(in: quorum)
-        }
-        try MetadataRaftFiles.refuseNewer(in: incoming(move))
+        try MetadataRaftFiles.refuseNewer(in: replicaDirectory(for: startAction))
+    }
+
+    /// Returns the directory of the embedded replica that this controller is about to use, before `settle` renames it.
+    public func replicaDirectory(for startAction: MetadataStartAction) -> String {
+        guard case .embedded(let move, adopts: true) = startAction else { return quorum }
+        return incoming(move)
     }
 
     /// Renames the embedded replica's directories as `startAction` requires: sets aside a replica whose metadata has

@@ -1,5 +1,6 @@
 // The `kvnode` program: settings in, one node served until it is told to stop.
 
+import BuildInfo
 import Configuration
 import Daemon
 import DataBackup
@@ -9,6 +10,7 @@ import NodeCore
 import ReplicatedLog
 import SecurityCore
 import ShardCore
+import StoreUpgrade
 import SystemdSupport
 import Trust
 
@@ -97,6 +99,7 @@ public enum NodeMain {
                 "Maximum bytes of changes buffered in the first data directory while the backup"
                 + " destination is unreachable. Beyond it the backup has a gap, and copies the groups again."
         ),
+        Setting(StoreUpgrade.setting, .boolean, default: "false", help: StoreUpgrade.settingHelp),
     ]
 
     /// Runs the daemon; never returns.
@@ -112,6 +115,14 @@ public enum NodeMain {
             // Check the directories before touching anything: a newer release may have written them.
             let directories = try DataDirectories(nodeSettings.dataDirectories)
             for path in directories.paths { try ReplicatedLog.refuseNewer(in: path + "/log") }
+            let upgrade = StoreUpgrade(
+                isAllowed: daemon.settings.boolean(StoreUpgrade.setting), program: BuildInfo.version
+            )
+            if try upgrade.raiseNode(directories: directories.paths) {
+                log.notice(
+                    "data directories upgraded offline",
+                    [LogField("level", FormatVersion.lowest.rawValue)])
+            }
             let credentials = try Credentials(nodeSettings.keyring)
             let metrics = NodeMetrics(daemon.metrics)
             status.register(in: daemon.metrics)

@@ -8,7 +8,7 @@ import ShardCore
 @testable import FleetCore
 
 extension ClusterSimulation {
-    /// A program that knows no more than level 1 opens only disks without a mark.
+    /// A program opens only disks that are marked with a format version that it supports.
     func canOpenDisks(_ index: Int) -> Bool {
         (shells[index].formatVersions.onDisk.mark ?? .highest) <= shells[index].highest
     }
@@ -33,16 +33,20 @@ extension ClusterSimulation {
     /// `isGreeting`: on a new connection, in front of everything else.
     func sendFormatVersions(_ index: Int, isGreeting: Bool = false) {
         guard options.raisesLevels, let controller, controller.isActive,
-            shells[index].connection != nil, shells[index].highest > .first
+            shells[index].connection != nil
         else { return }
         let delay = isGreeting ? 100 : 100 + random.below(200_000)
         let at = max(now + .microseconds(delay), shells[index].hearsAfter)
         shells[index].hearsAfter = at
+        // A program marks its disks only for a format version that it supports.
+        let closing =
+            shells[index].highest > controller.formatVersion
+            ? controller.formatUpgrade.closing : nil
         schedule(
             at - now,
             .heard(
                 index, incarnation: nodes[index].incarnation, controller.formatVersion,
-                closing: controller.formatUpgrade.closing?.number ?? 0, controller.term))
+                closing: closing?.number ?? 0, controller.term))
     }
 
     func markDisks(_ index: Int) {
@@ -56,9 +60,9 @@ extension ClusterSimulation {
 
     /// Whoever writes forms of a level may send them to every node.
     func checkLevels() {
-        let written = shells.map(\.formatVersions.onDisk.finalized).max() ?? .first
-        for (node, shell) in zip(nodes, shells) where node.id != .none && written > .first {
-            if (shell.formatVersions.onDisk.mark ?? .first) < written {
+        let written = shells.map(\.formatVersions.onDisk.finalized).max() ?? .lowest
+        for (node, shell) in zip(nodes, shells) where node.id != .none {
+            if (shell.formatVersions.onDisk.mark ?? .lowest) < written {
                 violations.append("\(node.name) may get forms of \(written) without a mark")
             }
             if node.isRunning, shell.highest < written {

@@ -122,6 +122,19 @@ enum Repository {
         #expect(count > 0)
     }
 
+    /// The serving path must not depend on which release wrote a store.
+    @Test func onlyEntryPointsImportTheStoreUpgrade() throws {
+        let importers = try Repository.swiftFiles(below: "Sources").filter { path in
+            let text = try Repository.read(path)
+            return text.contains("StoreUpgrade")
+                && SourceText(text).imports.contains { module, _ in module == "StoreUpgrade" }
+        }
+        #expect(
+            importers.map { URL(filePath: $0).lastPathComponent }.sorted() == [
+                "ControllerMain.swift", "MetadataRestoreCommands.swift", "NodeMain.swift",
+            ])
+    }
+
     @Test func everyCModuleHasItsOneImporter() throws {
         let modules = try FileManager.default.contentsOfDirectory(
             atPath: Repository.root.appending(path: "Sources/C").path)

@@ -30,15 +30,16 @@ import Testing
     }
 
     @Test func everyValueHasItsRow() throws {
-        let levels = FormatNames.declared(
-            by: "FormatVersion", in: try Repository.read("Sources/base/KVBase/FormatVersion.swift"))
+        let versions = try Repository.read("Sources/base/KVBase/FormatVersion.swift")
+        let highest = try #require(
+            versions.matches(of: /case \w+ = (\d+)/).compactMap { Int($0.1) }.max())
         for (type, row) in try inventory().values {
             let declared = FormatNames.declared(by: type, in: try Repository.read(row.file))
             #expect(!declared.isEmpty, "\(type) is not in \(row.file)")
             #expect(
                 declared == Set(row.since.keys),
                 "\(type): give new forms a row in Tests/formats.json")
-            #expect(row.since.values.allSatisfy { 1...levels.count ~= $0 }, "\(type)")
+            #expect(row.since.values.allSatisfy { 1...highest ~= $0 }, "\(type)")
         }
     }
 

@@ -13,13 +13,18 @@ import Testing
 @Suite(.simulation) struct LevelTests {
     private static let day = Nanoseconds.seconds(86_400)
 
+    private static let previousRelease = FormatVersionRange(
+        lowest: FormatVersion.lowest.rawValue, highest: FormatVersion.lowest.rawValue)
+
     private func node(
-        _ name: String, highest: UInt8 = 2, lowest: UInt8 = 1, isUp: Bool = true,
+        _ name: String, highest: FormatVersion = .highest, lowest: FormatVersion = .lowest,
+        isUp: Bool = true,
         marked: UInt64 = 0, replicas: Int = 1, isIrreplaceable: Bool = false
     ) -> FormatUpgrade.Daemon {
         FormatUpgrade.Daemon(
-            kind: .node, name: name, version: highest == 1 ? "" : "0.2.0",
-            formatVersions: FormatVersionRange(lowest: lowest, highest: highest), isUp: isUp,
+            kind: .node, name: name, version: "0.6.0",
+            formatVersions: FormatVersionRange(lowest: lowest.rawValue, highest: highest.rawValue),
+            isUp: isUp,
             marked: marked,
             replicas: replicas, isIrreplaceable: isIrreplaceable)
     }
@@ -37,12 +42,12 @@ import Testing
 
     @Test func allMustKnowTheNextLevelForADayWithoutABreak() {
         var formatUpgrade = FormatUpgrade()
-        formatUpgrade = look(formatUpgrade, [node("a"), node("b", highest: 1)], at: 0)
+        formatUpgrade = look(formatUpgrade, [node("a"), node("b", highest: .lowest)], at: 0)
         #expect(formatUpgrade.phase(isHeld: false) == .mixed)
         formatUpgrade = look(formatUpgrade, [node("a"), node("b")], at: 1)
         #expect(formatUpgrade.phase(isHeld: false) == .waiting)
         // Somebody went back.
-        formatUpgrade = look(formatUpgrade, [node("a"), node("b", highest: 1)], at: 20)
+        formatUpgrade = look(formatUpgrade, [node("a"), node("b", highest: .lowest)], at: 20)
         #expect(formatUpgrade.phase(isHeld: false) == .mixed)
         formatUpgrade = look(formatUpgrade, [node("a"), node("b")], at: 21)
         #expect(look(formatUpgrade, [node("a"), node("b")], at: 44).closing == nil)
@@ -50,7 +55,7 @@ import Testing
         #expect(look(formatUpgrade, [node("a"), node("b", isUp: false)], at: 45).closing == nil)
         formatUpgrade = look(formatUpgrade, [node("a"), node("b")], at: 46)
         #expect(formatUpgrade.closing?.number == 7)
-        #expect(formatUpgrade.admitted == .second && formatUpgrade.formatVersion == .first)
+        #expect(formatUpgrade.admitted == .highest && formatUpgrade.formatVersion == .lowest)
         #expect(
             look(formatUpgrade, [node("a", marked: 7), node("b", marked: 6)], at: 46)
                 == formatUpgrade)
@@ -59,8 +64,8 @@ import Testing
                 == formatUpgrade)
         formatUpgrade = look(formatUpgrade, [node("a", marked: 7), node("b", marked: 7)], at: 46)
         #expect(
-            formatUpgrade == FormatUpgrade(formatVersion: .second)
-                && formatUpgrade.phase(isHeld: false) == .mixed)
+            formatUpgrade == FormatUpgrade(formatVersion: .highest)
+                && formatUpgrade.phase(isHeld: false) == .done)
         // They know no higher one.
         #expect(look(formatUpgrade, [node("a"), node("b")], at: 99) == formatUpgrade)
     }
@@ -89,7 +94,7 @@ import Testing
                 return error.message
             }
         }
-        let old = refusal([node("a"), node("b", highest: 1)])
+        let old = refusal([node("a"), node("b", highest: .lowest)])
         #expect(Golden.mismatch(old, "old node") == nil)
         let down = [node("a"), node("b", isUp: false)]
         #expect(refusal(down)?.contains("kvctl replace b") == true)
@@ -103,7 +108,8 @@ import Testing
         #expect(refusal(lost)?.contains("kvctl upgrade finalize --without b") == true)
         #expect(refusal(lost, without: ["b"]) == nil)
         let router = FormatUpgrade.Daemon(
-            kind: .router, name: "r", version: "", formatVersions: .first, isUp: false, marked: nil)
+            kind: .router, name: "r", version: "", formatVersions: Self.previousRelease,
+            isUp: false, marked: nil)
         #expect(Golden.mismatch(refusal([node("a"), router]), "old router is down") == nil)
         #expect(refusal([node("a"), router], without: ["r"]) == nil)
         var other = router
@@ -115,7 +121,7 @@ import Testing
 
     /// Only the next level brings the way to go on without them.
     @Test func nodesWhoseGroupsLostTheirMajorityCannotBeReplaced() throws {
-        let bench = try ControllerBench.threeNodes(formatVersion: .first)
+        let bench = try ControllerBench.threeNodes(formatVersion: .lowest)
         #expect(!bench.controller.daemons.contains { $0.isIrreplaceable })
         for node: UInt64 in 2...3 { bench.step(.connectionClosed(ConnectionID(node))) }
         let end = bench.now + .seconds(6)
@@ -128,7 +134,7 @@ import Testing
     }
 
     @Test func finishWaitsUntilAllDaemonsAreKnown() throws {
-        let bench = try ControllerBench.threeNodes(formatVersion: .seventh)
+        let bench = try ControllerBench.threeNodes(formatVersion: .lowest)
         let effects = bench.step(.operationRequest(RequestID(1), .finishUpgrade(without: [])))
         let errors = effects.compactMap { effect -> DatabaseError? in
             guard case .operationResponse(_, .failure(let error)) = effect else { return nil }
@@ -140,8 +146,8 @@ import Testing
     /// Metadata restored from before the rise.
     @Test func aLevelAtWhichNodesWriteIsInForce() {
         let formatUpgrade = look(
-            FormatUpgrade(), [node("a"), node("b", lowest: 2, isUp: false)], at: 0)
-        #expect(formatUpgrade == FormatUpgrade(formatVersion: .second))
+            FormatUpgrade(), [node("a"), node("b", lowest: .highest, isUp: false)], at: 0)
+        #expect(formatUpgrade == FormatUpgrade(formatVersion: .highest))
     }
 
     @Test func eachStepComesBackFromItsRecords() throws {
@@ -155,11 +161,10 @@ import Testing
                     node("c", isUp: false, replicas: 0),
                 ],
                 without: ["b", "c"], isHeld: false, revision: Revision(9)))
-        steps.append(FormatUpgrade(formatVersion: .second))
-        steps.append(try FormatUpgrade { $0 == FormatUpgrade.sinceKey ? Bytes("0,1".utf8) : nil })
+        steps.append(FormatUpgrade(formatVersion: .highest))
         for from in steps {
             for to in steps {
-                var records: [Bytes: Bytes] = [:]
+                var records = [FormatVersionMarker.key: Self.marker(FormatVersion.lowest.rawValue)]
                 for change in FormatUpgrade().changes(to: from, version: "0.2.0")
                     + from.changes(to: to, version: "0.2.0")
                 {
@@ -176,11 +181,24 @@ import Testing
         }
     }
 
+    private static func marker(_ number: UInt8) -> Bytes {
+        FormatVersionMarker(formatVersion: number, version: "0.5.0").encode()
+    }
+
+    /// A standby's snapshot may be from before the lowest version was finalized.
+    @Test func aFinalizationOfAnEarlierVersionIsIgnored() throws {
+        let records = [
+            FormatVersionMarker.key: Self.marker(FormatVersion.lowest.rawValue - 1),
+            FormatUpgrade.closingKey: Bytes("9".utf8),
+        ]
+        #expect(try FormatUpgrade { records[$0] } == FormatUpgrade())
+    }
+
     @Test func oneThatIsNotKnownKeepsAControllerFromActing() throws {
         func level(_ number: UInt8) throws -> FormatVersion {
             let mark = FormatVersionMarker(formatVersion: number, version: "0.4.0")
             // Later versions have records that are not known here.
-            let later = FormatVersion(rawValue: number) == nil ? [Bytes("future/1".utf8)] : []
+            let later = number > FormatVersion.highest.rawValue ? [Bytes("future/1".utf8)] : []
             let records = (later + [FormatVersionMarker.key]).map {
                 MetadataRecord(
                     key: $0, value: mark.encode(), createRevision: Revision(3),
@@ -192,7 +210,7 @@ import Testing
                 lease: LeaseID(1), clusterCandidate: 1, now: .origin
             ).formatVersion
         }
-        #expect(try level(2) == .second)
+        #expect(try level(2) == .lowest)
         let error = #expect(throws: DatabaseError.self) {
             try level(FormatVersion.highest.rawValue + 1)
         }
@@ -219,9 +237,10 @@ import Testing
 
     /// In a cluster with a router that is still to be upgraded.
     private func upgrading() throws -> ControllerBench {
-        let bench = try ControllerBench(newCluster: NewCluster(formatVersion: .first))
+        let bench = try ControllerBench(newCluster: NewCluster(formatVersion: .lowest))
         let old = FormatUpgrade.Daemon(
-            kind: .router, name: "r", version: "", formatVersions: .first, isUp: true, marked: nil)
+            kind: .router, name: "r", version: "", formatVersions: Self.previousRelease, isUp: true,
+            marked: nil)
         bench.step(.clock(1_800_000_000_000))
         bench.step(.daemons([Self.controller, old]))
         #expect(bench.controller.formatUpgrade.phase(isHeld: false) == .mixed)
@@ -265,7 +284,7 @@ import Testing
         #expect(look(after: 1) == .closing)
     }
 
-    /// A controller of the first release that acted in between took in whoever came.
+    /// A controller that did not track the wait in between admitted whoever came.
     @Test(arguments: [false, true]) func onlyTimeThatWasWatchedCounts(hasGap: Bool) throws {
         let bench = try upgrading()
         bench.step(.daemons([Self.controller]))
@@ -286,59 +305,10 @@ import Testing
         #expect((bench.controller.formatUpgrade.since == nil) == hasGap)
     }
 
-    // MARK: A cluster that a release left in its initial upgrade
+    // MARK: A new cluster
 
-    @Test func anInitialUpgradeWaitsForNoTime() throws {
-        let bench = try ControllerBench(store: .inInitialUpgrade())
-        bench.step(.clock(1_800_000_000_000))
-        for formatVersion in FormatVersion.allCases.dropFirst() {
-            bench.step(.daemons([Self.controller]))
-            var marked = Self.controller
-            marked.marked = try #require(bench.controller.formatUpgrade.closing?.number)
-            bench.step(.daemons([marked]))
-            #expect(bench.controller.formatVersion == formatVersion)
-        }
-        #expect(bench.controller.formatUpgrade == FormatUpgrade(formatVersion: .highest))
-    }
-
-    /// Neither a clock that is set, as on a machine that forgets it, nor another controller makes it wait.
-    @Test func anInitialUpgradeWaitsForItsDaemonsAlone() throws {
-        let bench = try ControllerBench(store: .inInitialUpgrade())
-        var other = Self.controller
-        (other.name, other.formatVersions, other.isUp) = ("controller-2", nil, false)
-        func look(at clock: UInt64) -> FormatUpgrade.Phase {
-            bench.step(.clock(clock))
-            bench.step(.daemons([Self.controller, other]))
-            return bench.controller.formatUpgrade.phase(isHeld: false)
-        }
-        #expect(look(at: 3_000) == .waiting)
-        #expect(look(at: 1_800_000_000_000) == .waiting)
-        #expect(bench.controller.finalizesAt == nil)
-        bench.controller = try Controller(
-            settings: bench.controller.settings, snapshot: bench.store.snapshot, lease: LeaseID(2),
-            clusterCandidate: 1, now: bench.now)
-        bench.step(.start)
-        (other.formatVersions, other.isUp) = (.supported(), true)
-        #expect(look(at: 3_000) == .closing)
-    }
-
-    /// The hold takes effect once a security state would have been stored.
-    @Test func anInitialUpgradeCanBeHeld() throws {
-        let bench = try ControllerBench(store: .inInitialUpgrade())
-        bench.step(.clock(1_800_000_000_000))
-        bench.step(
-            .operationRequest(RequestID(1), .configure(name: "upgrade.hold", value: "on")))
-        for _ in 0..<2 * FormatVersion.allCases.count { bench.advanceUpgrade() }
-        #expect(bench.controller.formatUpgrade == FormatUpgrade(formatVersion: .fourth))
-    }
-
-    @Test(arguments: [false, true])
-    func controllersMayDieWhileANewClusterBegins(isFromRelease: Bool) {
-        func founded() -> ClusterSimulation {
-            let simulation = ClusterSimulation(seed: 7)
-            if isFromRelease { simulation.store = .inInitialUpgrade() }
-            return simulation
-        }
+    @Test func controllersMayDieWhileANewClusterBegins() {
+        func founded() -> ClusterSimulation { ClusterSimulation(seed: 7) }
         EveryMoment.crashController(storesMin: 6, in: founded) { simulation in
             simulation.run(for: ClusterSimulation.upgradeTime)
         } checkModel: {
@@ -352,7 +322,7 @@ import Testing
 
     // MARK: An upgraded cluster
 
-    /// Three nodes with groups that know the highest level, and a fourth that does not run yet, where the first release
+    /// Three nodes with groups that know the highest level, and a fourth that does not run yet, where the previous release
     /// founded the cluster.
     private static func cluster() -> ClusterSimulation {
         var options = ClusterSimulation.Options()
@@ -378,7 +348,7 @@ import Testing
     }
 
     @Test func controllersMayDieAtEachStep() {
-        EveryMoment.crashController(storesMin: 5, in: Self.cluster) { simulation in
+        EveryMoment.crashController(storesMin: 3, in: Self.cluster) { simulation in
             Self.begin(simulation)
             simulation.run(for: ClusterSimulation.upgradeTime)
         } checkModel: {
@@ -404,7 +374,7 @@ import Testing
                 simulation.run(for: gap)
             }
             simulation.crash(node: index)
-            simulation.shells[index].highest = .first
+            simulation.shells[index].highest = .lowest
             simulation.start(node: index)
             if moment < 0 {
                 simulation.run(for: gap)
@@ -412,7 +382,7 @@ import Testing
             }
             simulation.run(for: .seconds(3))
             #expect(simulation.violations == [], comment)
-            ends.insert(simulation.controller?.formatVersion ?? .first)
+            ends.insert(simulation.controller?.formatVersion ?? .lowest)
             // With the new program it goes on.
             simulation.crash(node: index)
             simulation.shells[index].highest = .highest
@@ -423,7 +393,7 @@ import Testing
             ControllerSimulationTests.expectConverged(simulation, comment)
         }
         #expect(
-            ends.contains(.first) && ends.count > 1,
+            ends.contains(.lowest) && ends.count > 1,
             "some came before the level rose, and some after")
     }
 
@@ -436,7 +406,7 @@ import Testing
             simulation.operate(2, .configure(name: "upgrade.hold", value: "on"))
             simulation.run(for: .seconds(3))
             #expect(simulation.violations == [], comment)
-            let formatVersion = simulation.controller?.formatVersion ?? .first
+            let formatVersion = simulation.controller?.formatVersion ?? .lowest
             #expect(
                 Self.levels(simulation) == [formatVersion, formatVersion, formatVersion], comment)
             // Marks are taken back: the old program can open the disks.

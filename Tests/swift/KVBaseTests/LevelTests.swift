@@ -13,6 +13,15 @@ struct LevelTests {
         }
     }
 
+    @Test func aVersionBelowTheLowestIsReadButNotJoined() throws {
+        let old = FormatVersion.lowest.rawValue - 1
+        #expect(
+            try FormatVersionMarker(formatVersion: old, version: "").known(in: "/data") == .lowest)
+        let error = #expect(throws: DatabaseError.self) { try FormatVersion(announced: old) }
+        #expect(error?.code == .refused)
+        #expect(try FormatVersion(announced: old + 1) == .lowest)
+    }
+
     @Test func aLevelAboveTheOwnIsRefusedWithWhatToInstall() throws {
         let own = FormatVersionMarker(
             formatVersion: FormatVersion.highest.rawValue, version: "0.2.0")

@@ -45,22 +45,7 @@ struct SecurityAuthority: Sendable {
     /// The durable state.
     private(set) var security: Security
 
-    /// The security state that daemons use but that is not stored yet, or nil. It exists only in a cluster created by
-    /// release 0.3 or 0.4 whose initial upgrade is unfinished. It is stored before any other change, because changing
-    /// the empty state instead would turn authentication off.
-    private var unstored: SecurityState?
-
-    /// The security state that the daemons use: the stored one or, until there is one, `unstored`.
-    var effectiveState: SecurityState {
-        security.state.number == 0 ? unstored ?? security.state : security.state
-    }
-
-    /// Starts from the stored security records. `own` is the security state that this controller derived from its
-    /// settings, and is used only if the cluster's initial upgrade is unfinished.
-    init(_ durable: DurableState, own: SecurityState) {
-        security = durable.security
-        if durable.formatUpgrade.isInitial, own.number > 0 { unstored = own }
-    }
+    init(_ durable: DurableState) { security = durable.security }
 
     /// Adopts the state with which a cluster is created, and returns the changes for its first transaction.
     mutating func adoptInitial(_ state: SecurityState) -> [MetadataChange] {
@@ -124,8 +109,7 @@ struct SecurityAuthority: Sendable {
 
     private mutating func advance(_ cluster: ClusterRecords, _ outbox: inout Outbox) {
         guard outbox.isActive, storing.isEmpty, !waiting.isEmpty else { return }
-        var taken = exchange(&waiting, with: [])
-        if let unstored, security.state.number == 0 { taken.insert((nil, .found(unstored)), at: 0) }
+        let taken = exchange(&waiting, with: [])
         var next = security
         var responses: [Outcome] = []
         for (request, work) in taken {
@@ -180,12 +164,6 @@ struct SecurityAuthority: Sendable {
     private mutating func carryOut(
         _ work: Work, on next: inout Security, _ cluster: ClusterRecords, _ outbox: inout Outbox
     ) throws(DatabaseError) -> CertificateGrant? {
-        guard cluster.formatVersion >= .authentication else {
-            throw DatabaseError(
-                .unavailable,
-                "certificates need format version 3, but the cluster is at \(cluster.formatVersion.rawValue): see "
-                    + "kvctl upgrade status")
-        }
         let clock = cluster.wallClock(cluster.now)
         guard clock != 0 else {
             throw DatabaseError(.unavailable, "the controller has just started; retry")
@@ -194,14 +172,6 @@ struct SecurityAuthority: Sendable {
         case .certify(let request):
             return try certify(request, on: &next, at: clock, cluster, &outbox)
         case .asked(let request):
-            if case .change(_, let change) = request, cluster.formatVersion < .databasePermissions,
-                change.rules.contains(where: { $0.scope != .everywhere })
-            {
-                throw DatabaseError(
-                    .refused,
-                    "rules for one database or for channels need format version 7, but the cluster "
-                        + "is at \(cluster.formatVersion.rawValue): see kvctl upgrade status")
-            }
             try next.carryOut(request, members, at: clock)
             if let text = Self.describe(request, next.state) {
                 outbox.decide(text, event: .plain(.securityChanged), in: cluster)
@@ -302,7 +272,7 @@ struct SecurityAuthority: Sendable {
         let now = cluster.now
         self.members = members
         advance(cluster, &outbox)
-        guard outbox.isActive, cluster.formatVersion >= .authentication, storing.isEmpty,
+        guard outbox.isActive, storing.isEmpty,
             cluster.clock != nil
         else { return }
         if now >= tidyAt {
@@ -332,8 +302,8 @@ struct SecurityAuthority: Sendable {
     mutating func found(
         with state: SecurityState, _ cluster: ClusterRecords, _ outbox: inout Outbox
     ) {
-        guard outbox.isActive, cluster.formatVersion >= .authentication, security.state.number == 0,
-            state.number > 1 || cluster.nodes.isEmpty || cluster.formatUpgrade.isInitial
+        guard outbox.isActive, security.state.number == 0,
+            state.number > 1 || cluster.nodes.isEmpty
         else { return }
         enqueue(.found(state), cluster, &outbox)
     }
@@ -368,6 +338,16 @@ struct SecurityAuthority: Sendable {
             "user \(name) was \(change.isNew ? "created" : "changed")" + byOperator
         case .removeUser(let name): "user \(name) was removed" + byOperator
         }
+    }
+}
+
+extension Security {
+    /// Returns the changes that store `state` in metadata without a security state. They are empty if security was never
+    /// enabled in `state`.
+    public static func changes(founding state: SecurityState) -> [MetadataChange] {
+        var security = Security()
+        if state.number > 0 { security.adopt(state) }
+        return security.takeChanges()
     }
 }
 

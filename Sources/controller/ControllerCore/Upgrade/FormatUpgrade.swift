@@ -15,7 +15,7 @@ public struct FormatUpgrade: Hashable, Sendable {
 
         public var kind: Kind
         public var name: String
-        /// The daemon's program version. It is empty for the first release, which does not report one.
+        /// The daemon's program version.
         public var version: String
         /// The format versions that the daemon supports, or nil if this controller has not heard from the daemon.
         public var formatVersions: FormatVersionRange?
@@ -55,9 +55,8 @@ public struct FormatUpgrade: Hashable, Sendable {
     /// The waiting period before an upgrade is finalized, during which every known daemon has supported the next format
     /// version.
     struct Watch: Hashable, Sendable {
-        /// The start of the waiting period, in milliseconds since 1970. Nil during a cluster's initial upgrade
-        /// (`FormatUpgrade.isInitial`), which does not wait.
-        var since: UInt64?
+        /// The start of the waiting period, in milliseconds since 1970.
+        var since: UInt64
         /// The term of the controller that is tracking the waiting period.
         var term: Term
     }
@@ -65,11 +64,11 @@ public struct FormatUpgrade: Hashable, Sendable {
     public enum Phase: String, Sendable { case mixed, waiting, held, closing, done }
 
     /// The finalized format version.
-    public private(set) var formatVersion = FormatVersion.first
+    public private(set) var formatVersion = FormatVersion.lowest
     private(set) var watch: Watch?
     public private(set) var closing: Closing?
 
-    public init(formatVersion: FormatVersion = .first) { self.formatVersion = formatVersion }
+    public init(formatVersion: FormatVersion = .lowest) { self.formatVersion = formatVersion }
 
     /// Since when all daemons have continuously supported the next version, in wall-clock
     /// milliseconds since 1970. Nil if no waiting period is running.
@@ -140,38 +139,29 @@ public struct FormatUpgrade: Hashable, Sendable {
         }
         guard let target, !isHeld else { return FormatUpgrade(formatVersion: formatVersion) }
         let isBlocked = daemons.contains { obstacle($0) != nil }
-        if closing != nil { return isBlocked ? self : finalized(to: target) }
+        if closing != nil { return isBlocked ? self : FormatUpgrade(formatVersion: target) }
         var next = self
         if daemons.contains(where: isOld) {
             next.watch = nil
         } else if !isBlocked {
-            next.watch = watch ?? Watch(since: clock, term: term)
-            let hasPassed = next.since.map { clock >= $0 && clock - $0 >= wait.count / 1_000_000 }
-            if hasPassed ?? true {
+            let watch = watch ?? Watch(since: clock, term: term)
+            next.watch = watch
+            if clock >= watch.since, clock - watch.since >= wait.count / 1_000_000 {
                 next.closing = Closing(number: revision.rawValue, without: [])
             }
         }
         return next
     }
 
-    /// Returns the state once `formatVersion` is finalized.
-    private func finalized(to formatVersion: FormatVersion) -> FormatUpgrade {
-        var next = FormatUpgrade(formatVersion: formatVersion)
-        if isInitial, formatVersion < .highest { next.watch = watch }
-        return next
-    }
-
-    /// Returns the state with its waiting period cleared, so that the period starts over. An initial upgrade, which
-    /// does not wait, is unchanged.
+    /// Returns the state with its waiting period cleared, so that the period starts over.
     func interrupted() -> FormatUpgrade {
         var next = self
-        if since != nil { next.watch = nil }
+        next.watch = nil
         return next
     }
 
     /// Returns the state for a controller that becomes active in `term`, after the controller of term `last`. The
-    /// waiting period continues only if the previous controller was tracking it, which a controller of the first
-    /// release does not do.
+    /// waiting period continues only if the previous controller was tracking it.
     func passed(from last: Term, to term: Term) -> FormatUpgrade {
         var next = self
         next.watch = watch?.term == last ? watch : nil
@@ -236,13 +226,17 @@ public struct FormatUpgrade: Hashable, Sendable {
     // MARK: Records
 
     /// The metadata keys of the waiting period and of the finalization. They are under `setting/`, where unknown keys
-    /// are ignored by controllers of the first release, one of which may become active during the upgrade.
+    /// are ignored by controllers of the previous release, one of which may become active during the upgrade.
     public static let sinceKey = Bytes("setting/upgrade.since".utf8)
     public static let closingKey = Bytes("setting/upgrade.closing".utf8)
 
     /// Decodes the upgrade state from a copy of the metadata. `value` returns the stored value of a key, or nil if
-    /// there is none.
+    /// there is none. A copy may be so old that its version is below `lowest`. Its upgrade state is then ignored, or it
+    /// would count towards the version after `lowest`.
     public init(_ value: (Bytes) -> Bytes?) throws(DatabaseError) {
+        guard let marker = value(StoreKey.formatVersion),
+            try !FormatVersionMarker(marker).isBelowLowest
+        else { return }
         for key in [StoreKey.formatVersion, Self.sinceKey, Self.closingKey] {
             if let value = value(key) { _ = try load(key, value) }
         }
@@ -257,8 +251,7 @@ public struct FormatUpgrade: Hashable, Sendable {
             let numbers = String(decoding: value, as: UTF8.self).split(separator: ",")
                 .compactMap { UInt64($0) }
             if numbers.count == 2 {
-                let since = numbers[0] == 0 ? nil : min(numbers[0], .max / 2)
-                watch = Watch(since: since, term: Term(numbers[1]))
+                watch = Watch(since: min(numbers[0], .max / 2), term: Term(numbers[1]))
             }
         case Self.closingKey:
             let words = String(decoding: value, as: UTF8.self).split(separator: ",")
@@ -284,7 +277,7 @@ public struct FormatUpgrade: Hashable, Sendable {
             changes.append(.put(key: StoreKey.formatVersion, value: mark.encode(), lease: .none))
         }
         if next.watch != watch {
-            let text = next.watch.map { "\($0.since ?? 0),\($0.term.rawValue)" }
+            let text = next.watch.map { "\($0.since),\($0.term.rawValue)" }
             changes.append(change(Self.sinceKey, text))
         }
         if next.closing != closing {

@@ -1,5 +1,4 @@
 import KVBase
-import SecurityCore
 
 /// Raises the format version of the cluster, one stored step at a time, once all daemons support the next one.
 struct FormatUpgrader: Sendable {
@@ -30,7 +29,7 @@ struct FormatUpgrader: Sendable {
 
     /// Stores the next step of the upgrade, if the daemons and the waiting period allow one.
     mutating func advance(
-        security: SecurityState, _ cluster: ClusterRecords, _ outbox: inout Outbox
+        _ cluster: ClusterRecords, _ outbox: inout Outbox
     ) {
         let now = cluster.now
         let clock = cluster.wallClock(now)
@@ -44,7 +43,7 @@ struct FormatUpgrader: Sendable {
         }
         let next = (isSet ? cluster.formatUpgrade.interrupted() : cluster.formatUpgrade).next(
             cluster.daemons, after: cluster.upgradeWait,
-            isHeld: cluster.isUpgradeHeld && !cluster.initialUpgradeDefersHold(security),
+            isHeld: cluster.isUpgradeHeld,
             clock: isSet ? clock : clock + waitLead(cluster), revision: outbox.revision,
             term: outbox.term)
         if next != cluster.formatUpgrade { store(next, nil, cluster, &outbox) }

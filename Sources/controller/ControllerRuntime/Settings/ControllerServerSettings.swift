@@ -47,6 +47,7 @@ struct ControllerServerSettings: Sendable {
     var backup: Backup?
     /// Nil unless a data backup is configured.
     var dataBackup: DataBackupDestination?
+    var metadataUpgrade: MetadataUpgrade = { _, _ in nil }
 
     struct Backup: Sendable {
         var destination: any ObjectStore
@@ -133,7 +134,7 @@ extension ControllerServerSettings {
             name: name,
             address: try settings.address("announce.rpc")?.description ?? own?.address
                 ?? listening.description, peers: peers,
-            directory: data + "/quorum", olderDirectory: data + "/metadata")
+            directory: data + "/quorum")
         // The host at which others reach this controller also serves its HTTP pages.
         keyring.addHosts(nil, try SocketAddress.parse(metadataRaft.address))
         let (address, admin) = (metadataRaft.address, adminAddress)

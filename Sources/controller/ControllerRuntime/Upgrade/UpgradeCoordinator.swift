@@ -56,13 +56,6 @@ final class UpgradeCoordinator {
         self.versionGauge = versionGauge
     }
 
-    /// The routers that may be missing from the metadata: those connected now and, below format version 6, in which the
-    /// metadata stores no routers, also those that disconnected recently.
-    var unstoredRouters: [Hello] {
-        core.backend.formatUpgrade.formatVersion >= .routerMembers
-            ? sessions.routers : versions.routers.values.map(\.hello)
-    }
-
     func forget(router name: String) { versions.forget(router: name) }
 
     /// Stores the format version marker, disconnects daemons that are too old and, if this controller is active,
@@ -81,10 +74,10 @@ final class UpgradeCoordinator {
     }
 
     /// Stores the format version marker in this controller's copy of the metadata, and sends the changed format version
-    /// to the connected nodes and routers that support format versions.
+    /// to the connected nodes and routers.
     func announce() {
         markCopy()
-        for session in sessions.values where session.knowsFormatVersions {
+        for session in sessions.values {
             session.sendRole(of: core)
         }
     }

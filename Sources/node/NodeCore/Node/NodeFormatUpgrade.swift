@@ -5,10 +5,10 @@ import KVBase
 /// The format versions recorded in a node's data directories.
 public struct DiskFormatVersions: Hashable, Sendable {
     /// The last finalized version known to the node.
-    public var finalized = FormatVersion.first
+    public var finalized = FormatVersion.lowest
     /// The highest format version that the directories may contain, which is finalized or about to be. Nil if the
     /// directories may disagree.
-    public var mark: FormatVersion? = .first
+    public var mark: FormatVersion? = .lowest
 
     public init() {}
 }
@@ -37,7 +37,7 @@ public struct NodeFormatUpgrade: Sendable {
         var formatVersions = DiskFormatVersions()
         formatVersions.finalized = max(onDisk.finalized, heard.inForce)
         let next = heard.closing == 0 ? nil : FormatVersion(rawValue: heard.inForce.rawValue + 1)
-        formatVersions.mark = max(formatVersions.finalized, next ?? .first)
+        formatVersions.mark = max(formatVersions.finalized, next ?? .lowest)
         return formatVersions
     }
 

@@ -20,7 +20,8 @@ struct NodeIdentity: Hashable {
     /// The contents of a data directory's identity file: the node's identity and its format versions.
     typealias Found = (identity: NodeIdentity, levels: DiskFormatVersions)
 
-    /// Reads the identity file of a data directory. Returns nil if the directory has none.
+    /// Reads the identity file of a data directory. Returns nil if the directory has none. Format versions below
+    /// `lowest` are read as `lowest`, since the node refuses or raises them before it opens the directory.
     static func read(directory: String) throws(DatabaseError) -> Found? {
         let path = "\(directory)/\(fileName)"
         guard let bytes = try DurableFile.read(path) else { return nil }
@@ -46,7 +47,7 @@ struct NodeIdentity: Hashable {
         case 2:
             formatVersions.mark = try mark()
             guard
-                let finalized = UInt8(try value("in-force")).flatMap({ FormatVersion(rawValue: $0) }
+                let finalized = UInt8(try value("in-force")).flatMap({ FormatVersion(stored: $0) }
                 )
             else { throw damaged }
             formatVersions.finalized = finalized
@@ -80,29 +81,22 @@ struct NodeIdentity: Hashable {
         }
     }
 
-    /// Writes the identity file of one directory durably. It uses file format 1 while the disks are at the first format
-    /// version, and file format 2 afterwards, which releases that know only format 1 refuse before they open anything
-    /// else.
+    /// Writes the identity file of one directory durably.
     private func write(directory: String, _ formatVersions: DiskFormatVersions)
         throws(DatabaseError)
     {
         let mark = formatVersions.mark ?? formatVersions.finalized
-        var text = """
-            format \(mark == .first ? 1 : 2)
+        let text = """
+            format 2
             node \(node)
             cluster \(hex(cluster))
             disk \(disk)
             disks \(diskCount)
+            level \(mark.rawValue)
+            version \(BuildInfo.version)
+            in-force \(formatVersions.finalized.rawValue)
 
             """
-        if mark != .first {
-            text += """
-                level \(mark.rawValue)
-                version \(BuildInfo.version)
-                in-force \(formatVersions.finalized.rawValue)
-
-                """
-        }
         try DurableFile.replace("\(directory)/\(Self.fileName)", with: Bytes(text.utf8))
     }
 

@@ -12,6 +12,8 @@ import MetadataRecovery
 import OperatorClient
 import Quantities
 import SecurityCore
+import ShardCore
+import StoreUpgrade
 import WireProtocol
 
 /// Rebuilds the metadata of lost controllers from a backup and the nodes.
@@ -104,22 +106,6 @@ enum MetadataRestoreCommands {
             ], run: recover),
     ]
 
-    /// Adds the flag `--data` under the former name of `metadata restore`. With that flag, the command
-    /// restores a whole cluster, as `backup restore` does.
-    static func addClusterRestore(to command: inout Command) {
-        let data = Flag.toggle("data", "restore a lost cluster, like kvctl backup restore")
-        command.flags += [data] + ClusterRestore.flags
-        command.strayArgumentHint = """
-            to restore a table: kvctl table restore TABLE --at TIME --as NEW
-            to restore the metadata of lost controllers: kvctl metadata restore --from LOCATION
-            """
-        command.run = { (invocation) throws(Failure) in
-            guard !invocation.has("data") else { return try ClusterRestore(invocation).run() }
-            try invocation.reject(ClusterRestore.flags.map(\.name), "requires --data")
-            return try restore(invocation)
-        }
-    }
-
     private static func restore(_ invocation: Invocation) throws(Failure) -> ExitCode {
         guard let source = try BackupSource(invocation) else {
             throw invocation.usage(
@@ -164,7 +150,6 @@ enum MetadataRestoreCommands {
             if let value = invocation.string(flag) { arguments[flag] = .string(value) }
         }
         if invocation.has("incomplete") { arguments["incomplete"] = .bool(true) }
-        // The audit log's verbs are `restore` and `recover`, with or without the noun.
         return MetadataRecovery.Request(
             caller: ClientHandshake.caller, verb: invocation.command.verb,
             arguments: JSONValue.object(arguments).encoded(pretty: false),
@@ -205,6 +190,12 @@ enum MetadataRestoreCommands {
                 origin: origin, request: request(invocation, target)))
         for (kind, text) in base.findings + copies.findings { recovered.record(kind, [text]) }
         recovered.record("refused", [refusal?.message].compactMap { $0 })
+        let members = census.inventories.filter { $0.node.id != .none }
+        if let warning = StoreUpgrade.warning(
+            about: members.map { ($0.node.name, $0.formatVersion) })
+        {
+            recovered.record("unsure", [warning])
+        }
         if let warning = target.missingRootSecret(of: recovered.security) {
             let isSecure = recovered.security?.mode == .require
             recovered.record(

@@ -149,12 +149,11 @@ struct RestoreTarget {
         return DirectoryOwnership(directory).refusal.map { Failure(.refused, $0) }
     }
 
-    /// Returns the path of an existing metadata file or folder in the controller data directory `directory`, or nil if
+    /// Returns the path of the metadata replica's identity file in the controller data directory `directory`, or nil if
     /// it holds no metadata.
     private static func metadata(in directory: String) -> String? {
-        [directory + "/quorum/identity", directory + "/metadata"].first {
-            FileManager.default.fileExists(atPath: $0)
-        }
+        let path = directory + "/quorum/identity"
+        return FileManager.default.fileExists(atPath: path) ? path : nil
     }
 
     /// Writes the recovered metadata to etcd, or to the data directory as the first member of a new metadata group.

@@ -121,6 +121,17 @@ struct Playground {
         }
     }
 
+    /// Lets the daemons that this process starts upgrade stores of an old release, unless the environment says otherwise.
+    /// Does nothing while a daemon runs, because it may be of that release.
+    func allowOfflineUpgrade() {
+        let own = daemons.filter { [.controller, .node, .router].contains($0.kind) }
+        guard !own.contains(where: isRunning) else { return }
+        // A flag would change the command line, by which a running daemon is recognized.
+        for name in ["KVCONTROLLERD_UPGRADE_OFFLINE", "KVNODE_UPGRADE_OFFLINE"] {
+            setenv(name, "true", 0)
+        }
+    }
+
     /// Starts `daemons` and records their processes in the state file. None of them may be running already.
     mutating func start(_ daemons: [DaemonPlan]) throws(Failure) {
         for daemon in daemons where access(daemon.binary, X_OK) != 0 {

@@ -126,6 +126,7 @@ enum PlaygroundCommands {
             if let prometheus = requested.prometheus { playground.use(prometheus) }
             try useBackups(of: requested, in: &playground)
             try playground.awaitExits()
+            if old != nil { playground.allowOfflineUpgrade() }
             let missing = playground.daemons.filter { !playground.isRunning($0) }
             // Existing folders are never wiped: they may hold the operator's CA root secret.
             let existing = directory.folders(playground.state)

@@ -96,7 +96,7 @@ struct ReadinessCheck {
         let log = try? controllers.call(
             API.ListDecisions(node: name), deadline: Deadline(seconds: 1))
         return (log?.decisions ?? []).contains { entry in
-            entry.event.map { $0.type == "nodeRemoved" } ?? LegacyText.isNodeRemoval(entry.text)
+            entry.event?.type == "nodeRemoved" || LegacyText.isNodeRemoval(entry.text)
         }
     }
 
@@ -110,20 +110,15 @@ struct ReadinessCheck {
         return true
     }
 
-    /// Returns whether the cluster is finalizing a new format version, or is about to do so without a waiting period.
-    /// Returns false if a daemon is down or the controller does not answer.
+    /// Returns whether the cluster is finalizing a new format version. Returns false
+    /// if a daemon is down or the controller does not answer.
     private func isUpgrading() -> Bool {
-        // Release 0.1 has no format versions, and does not know the call.
         guard
             let upgrade = try? controllers.call(
                 API.UpgradeStatus(), deadline: Deadline(seconds: 1)),
             upgrade.daemons.allSatisfy(\.up)
         else { return false }
-        return switch upgrade.phase {
-        case "closing": true
-        case "waiting": upgrade.risesAt.value == nil
-        default: false
-        }
+        return upgrade.phase == "closing"
     }
 
     /// Returns whether a daemon passes its liveness check, which does not depend on other daemons.

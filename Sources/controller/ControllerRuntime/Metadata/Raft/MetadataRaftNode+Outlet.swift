@@ -17,13 +17,11 @@ extension MetadataRaftNode: MetadataRaftOutlet {
 
     func send(_ message: Message, to replica: ReplicaID) {
         guard let identity, let link = links[replica] else { return }
-        // The timestamps of heartbeats tell a replica whose disk was rolled back that it has caught up.
-        let version: FormatVersion = link.peer?.witness == nil ? .first : .consistencyLevels
         link.send(.peerMessages) {
             PeerMessage(
                 group: MetadataReplica.group, from: identity.replica, to: replica,
                 message: message
-            ).encode(into: &$0, for: version)
+            ).encode(into: &$0, for: .lowest)
         }
     }
 

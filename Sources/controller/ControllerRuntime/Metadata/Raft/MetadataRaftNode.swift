@@ -28,10 +28,8 @@ final class MetadataRaftNode {
         var mayFound = true
         /// The format version of a new cluster. Only the simulator lowers it.
         var initialFormatVersion = FormatVersion.highest
-        /// The directory of this controller's replica. `olderDirectory` holds the single-process store that preceded
-        /// it, which is converted at startup.
+        /// The directory of this controller's replica.
         var directory: String
-        var olderDirectory: String
         var logStorage: any MetadataLogStorage = MetadataLogFiles()
         /// A new snapshot is due once the log has grown by this many bytes since the last one.
         var snapshotAfterBytes = 16 << 20
@@ -134,10 +132,7 @@ final class MetadataRaftNode {
 
     /// Opens the existing replica, bootstraps a group of one, or waits for the other controllers.
     func start() throws(DatabaseError) {
-        let known = try files.convert(
-            older: settings.olderDirectory, name: settings.name, address: settings.address,
-            now: loop.now, cluster: Self.cluster(in:))
-        if let known {
+        if let known = try files.identity() {
             try open(known)
         } else if !settings.mayFound {
             logOnce("waiting to be admitted by the existing controllers")
@@ -295,7 +290,7 @@ final class MetadataRaftNode {
     /// is stored. The version is finalized, or being finalized by attempt `number`. Call it repeatedly until then.
     func mark(_ formatVersion: FormatVersion, for number: UInt64) {
         guard let identity, let replica else { return }
-        let known = identity.mark?.formatVersion ?? FormatVersion.first.rawValue
+        let known = identity.mark?.formatVersion ?? 0
         // After a start, this copy shows the format version of its snapshot, because later changes are only in the log.
         let isCaughtUp =
             replica.core.leader != .none && replica.core.membership.isVoter(replica.id)
@@ -309,10 +304,8 @@ final class MetadataRaftNode {
         guard !isDone, !isMarking else { return }
         isMarking = true
         var next = identity
-        next.mark =
-            formatVersion == .first
-            ? nil
-            : FormatVersionMarker(formatVersion: formatVersion.rawValue, version: BuildInfo.version)
+        next.mark = FormatVersionMarker(
+            formatVersion: formatVersion.rawValue, version: BuildInfo.version)
         jobs.run("meta-mark") { [files, next] () throws(DatabaseError) in
             try files.write(next)
         } _: { [unowned self] result in
@@ -509,7 +502,9 @@ final class MetadataRaftNode {
     func receive(
         _ introduction: ControllerIntroduction, on connection: RPCConnection
     ) throws(DatabaseError) -> ReplicaID? {
-        if identity == nil { try adopt(introduction, connection.peer?.formatVersions ?? .first) }
+        if identity == nil, let peer = connection.peer {
+            try adopt(introduction, peer.formatVersions)
+        }
         guard let identity, let replica else { return nil }
         guard introduction.cluster == identity.cluster else {
             throw DatabaseError(
@@ -578,12 +573,19 @@ final class MetadataRaftNode {
                     + Shell.kvctl("controller remove", settings.name)
                     + ", then kvctl controller add")
         }
+        do throws(DatabaseError) {
+            _ = try FormatVersion(announced: formatVersions.lowest)
+        } catch {
+            // The leader connects again, with a hello that shows whether it has finalized meanwhile.
+            logOnce(error.message)
+            throw error
+        }
         // The other members may send data in their format version.
         let mark = FormatVersionMarker(
             formatVersion: formatVersions.lowest, version: BuildInfo.version)
         let adopted = MetadataRaftIdentity(
             cluster: introduction.cluster, replica: target.replica, name: settings.name,
-            mark: formatVersions.lowest > FormatVersion.first.rawValue ? mark : nil)
+            mark: mark)
         links.update([])
         try files.create(adopted, image: nil)
         log.notice("joining the metadata group", [LogField("replica", target.replica)])
