@@ -54,7 +54,7 @@ public struct Controller: Sendable {
         metadataCheck = MetadataCheck(durable, revision: snapshot.revision)
         registry = NodeRegistry(durable)
         maintenance = MaintenanceWindows(durable)
-        authority = SecurityAuthority(durable, own: newCluster.security)
+        authority = SecurityAuthority(durable)
         quotas = Quotas(durable.quotas)
         routers = RouterMembers(durable.routers)
         api = APIState(durable)
@@ -116,7 +116,7 @@ public struct Controller: Sendable {
         case .daemons(let others):
             records.otherDaemons = others
             if outbox.isActive { events.observeDaemons(others, records, &outbox) }
-            upgrader.advance(security: authority.security.state, records, &outbox)
+            upgrader.advance(records, &outbox)
         case .clock(let milliseconds):
             if records.clock == nil { maintenance.resume(at: milliseconds, &records) }
             records.clock = (records.now, milliseconds)

@@ -230,6 +230,7 @@ final class ControllerServer: LoopService {
         backend.onMove = { [unowned migrations] in migrations.follow($0) }
         election.hasMetadataMoved = { [unowned migrations] in migrations.followMarker() }
         election.onChangeWhileFrozen = { [unowned migrations] in migrations.leadershipChanged() }
+        election.metadataUpgrade = settings.metadataUpgrade
         election.onTakeOver = metrics.didTakeOver
         election.onStandDown = { [unowned self] in didStandDown($0) }
         election.onFailure = errors.fail
@@ -436,7 +437,7 @@ final class ControllerServer: LoopService {
         guard let state = core.backend.state else { return }
         pages.publish(
             targets: scrapeTargets.targets(
-                in: state, routers: upgrades.unstoredRouters, controllers: peers.views(),
+                in: state, routers: sessions.routers, controllers: peers.views(),
                 now: core.loop.now))
     }
 }

@@ -68,7 +68,8 @@ public struct ControllerRole: Hashable, Sendable {
         address = try reader.readString()
         if !reader.isAtEnd {
             formatVersions = FormatVersions(
-                term: try reader.read(), finalized: try reader.readEnum(),
+                term: try reader.read(),
+                finalized: try FormatVersion(announced: reader.readUInt8()),
                 finalization: try reader.readUInt64())
         }
         if !reader.isAtEnd { wantsClientHeat = try reader.readBool() }

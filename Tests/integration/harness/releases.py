@@ -40,6 +40,11 @@ def _unpacked(version: str, factory: pytest.TempPathFactory) -> Path:
     return made_once(version, factory, unpack)
 
 
+def programs_of(version: str, factory: pytest.TempPathFactory) -> Path:
+    """The directory of a release's programs."""
+    return _unpacked(version, factory) / "programs"
+
+
 @pytest.fixture(params=COMMITS)
 def released(request, tmp_path_factory):
     """Each release in turn: its unpacked packages, in a directory named after the version, with `programs` in it."""

@@ -15,7 +15,7 @@ import Testing
         var registry = NodeRegistry(DurableState())
         var liveness = LivenessMonitor()
         var grayFailures = GrayFailureDetector()
-        var authority = SecurityAuthority(DurableState(), own: SecurityState())
+        var authority = SecurityAuthority(DurableState())
 
         /// Admits nodes that have sent one heartbeat each.
         init(nodes: UInt32 = 3) throws {

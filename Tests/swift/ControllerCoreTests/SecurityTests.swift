@@ -629,49 +629,6 @@ private let node2 = Identity(.node, "node-2")
         #expect(bench.controller.security.state.mode == .require)
     }
 
-    /// A release created the cluster with `security.mode = require`, and nodes joined before that was stored.
-    @Test func anInitialUpgradeStoresTheSecurityState() throws {
-        let bench = try ControllerBench(store: .inInitialUpgrade())
-        bench.step(.clock(SecurityBench.clock))
-        bench.register(1, ControllerBench.registration("a"))
-        bench.step(.foundSecurity(Self.founded))
-        #expect(bench.store.durable.security.state.mode == .open)
-        // The node is not asked to mark its disks here.
-        bench.controller.records.formatUpgrade = try FormatUpgrade { key in
-            key == StoreKey.formatVersion
-                ? FormatVersionMarker(formatVersion: 3, version: "").encode()
-                : bench.store.records[key]?.value
-        }
-        let isPublished = bench.step(.foundSecurity(Self.founded)).contains { effect in
-            if case .security = effect { true } else { false }
-        }
-        #expect(isPublished && bench.store.durable.security.state.mode == .require)
-        #expect(bench.controller.security.state.number == 3)
-    }
-
-    @Test func aRequestDuringAnInitialUpgradeCannotLeaveTheClusterOpen() throws {
-        let bench = try ControllerBench(
-            store: .inInitialUpgrade(), newCluster: NewCluster(security: Self.founded))
-        bench.step(.clock(SecurityBench.clock))
-        #expect(bench.controller.effectiveSecurity.mode == .require)
-        for _ in 0..<2 * FormatVersion.allCases.count { bench.advanceUpgrade() }
-        bench.step(.securityRequest(RequestID(1), .removeUser("absent")))
-        #expect(bench.store.durable.security.state.mode == .require)
-    }
-
-    /// Held below the format version of certificates, it would pass for a cluster that was founded open.
-    @Test func aHoldWaitsUntilAClosedClusterIsStoredAsOne() throws {
-        let bench = try ControllerBench(store: .inInitialUpgrade())
-        bench.step(.clock(SecurityBench.clock))
-        bench.step(.operationRequest(RequestID(1), .configure(name: "upgrade.hold", value: "on")))
-        for _ in 0..<2 * FormatVersion.allCases.count {
-            bench.advanceUpgrade()
-            bench.step(.foundSecurity(Self.founded))
-        }
-        #expect(bench.controller.formatVersion == .third)
-        #expect(bench.store.durable.security.state.mode == .require)
-    }
-
     @Test(arguments: [true, false])
     func aNewClusterRespondsToSecurityRequestsAtOnce(isCurrent: Bool) throws {
         let bench = try ControllerBench(

@@ -29,7 +29,7 @@ final class SingleController {
         let node = try MetadataRaftNode(
             settings: MetadataRaftNode.Settings(
                 name: "c1", address: "127.0.0.1:1", peers: [],
-                directory: directory.path + "/quorum", olderDirectory: directory.path + "/metadata"),
+                directory: directory.path + "/quorum"),
             loop: loop, transport: RPCTransport(loop: loop), log: log,
             metrics: MetadataRaftMetrics(registry), controllerMetrics: ControllerMetrics(registry),
             hello: { Hello(role: .controller, cluster: 0, name: "c1") })

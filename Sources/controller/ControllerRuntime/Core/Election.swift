@@ -15,6 +15,7 @@ final class Election {
     /// A callback that returns whether the metadata has migrated to another backend. If so, a takeover ends before it
     /// changes anything.
     var hasMetadataMoved: () -> Bool = { false }
+    var metadataUpgrade: MetadataUpgrade = { _, _ in nil }
     /// Called by `leadershipChanged` while `isFrozen`, instead of taking over or standing down.
     var onChangeWhileFrozen: () -> Void = {}
     /// Called with the new core, before its first step.
@@ -96,7 +97,7 @@ final class Election {
             guard number == attempt else { return }
             guard case .success(let snapshot) = result else { return couldNotRead(result) }
             // A backend that the metadata has left must not be changed.
-            if hasMetadataMoved() { return }
+            if hasMetadataMoved() || upgradesFirst(store) { return }
             for record in snapshot.records where record.lease != .none {
                 store.revoke(record.lease) { _ in }
             }
@@ -107,6 +108,28 @@ final class Election {
                 read(number)
             }
         }
+    }
+
+    /// Returns whether the metadata is below the lowest format version. It is then raised, and the takeover starts
+    /// over, or else the controller exits.
+    private func upgradesFirst(_ store: any MetadataStore) -> Bool {
+        guard let state = core.backend.state else { return false }
+        let number = attempt
+        do throws(DatabaseError) {
+            guard let upgrade = try metadataUpgrade(state, newCluster().security) else {
+                return false
+            }
+            store.commit(upgrade) { [unowned self] result in
+                guard number == attempt else { return }
+                guard case .success = result else { return couldNotRead(result) }
+                log.notice(
+                    "metadata upgraded offline", [LogField("level", FormatVersion.lowest.rawValue)])
+                takeOver()
+            }
+        } catch {
+            onFailure(error)
+        }
+        return true
     }
 
     /// Abandons the takeover after a store error. It is retried shortly, unless the leadership is lost as well.

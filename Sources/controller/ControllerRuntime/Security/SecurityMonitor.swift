@@ -100,9 +100,10 @@ final class SecurityMonitor {
     }
 
     /// Turns authentication off if this controller's settings require it but it has joined an existing cluster without
-    /// a security state. `security.mode = require` applies to new clusters only.
+    /// a security state. `security.mode = require` applies to new clusters only. A copy below the lowest format version
+    /// proves nothing, because its offline upgrade may store the state.
     private func adoptOpenMode(_ copy: RevisionedState) {
-        guard keyring.state.number == 1, !core.backend.formatUpgrade.isInitial,
+        guard keyring.state.number == 1, copy.formatMarker?.isBelowLowest == false,
             !copy.range(prefix: Security.nodePrefix).isEmpty
         else { return }
         log.warning(

@@ -171,7 +171,11 @@ extension ControllerLink: RPCConnectionDelegate {
     func connectionDidOpen(_ connection: RPCConnection) {
         connection.didMeasure = { [unowned self] _ in if isRegistered { heardAt = context.now } }
         telemetryCursor = TelemetryOutbox.Cursor()
-        register(connection)
+        // A controller of the previous release may run a cluster below the lowest format version, which a registration
+        // would finalize. Its role tells, so the node registers when that arrives.
+        if (connection.peer?.formatVersions.highest ?? 0) > FormatVersion.lowest.rawValue {
+            register(connection)
+        }
     }
 
     private func register(_ connection: RPCConnection) {
