@@ -19,6 +19,8 @@ public struct Finding: Hashable, Sendable {
     public let text: String
     /// What the operator should do.
     public internal(set) var advice: String
+    /// The path of the runbook to follow: that of `code`, unless the cause has its own.
+    public internal(set) var runbook: String
     /// When the problem began, in milliseconds since 1970. A check sets it if it knows, and in a
     /// report it is never nil.
     public var since: UInt64?
@@ -46,6 +48,7 @@ public struct Finding: Hashable, Sendable {
         self.severity = severity
         self.text = text
         self.advice = advice
+        runbook = code.runbook
         self.since = since
         self.isKnownError = isKnownError
         var subjects = about

@@ -53,6 +53,8 @@ public struct ControllersView: Codable, Sendable {
     public var acting: Bool
     /// Why the controller cannot become active, or nil if nothing prevents it.
     public var obstacle: String?
+    /// True if the controller has halted because its metadata was rolled back or lost; otherwise absent.
+    public var metadataWentBack: Bool?
     public var leader: Nullable<String>
     public var applied: UInt64
     public var commit: UInt64

@@ -92,6 +92,9 @@ final class CoreDriver {
     /// Why this controller cannot become active. Nil if nothing but another active controller prevents it.
     var obstacle: String? { haltReason ?? backend.obstacle }
 
+    /// Whether this controller has halted because the nodes or the backend revealed a rollback of the metadata.
+    var metadataWentBack: Bool { haltReason != nil || backend.isHistoryLost }
+
     /// The `.notLeader` error with which to refuse a request while this controller is not active. It gives the reason
     /// or names the active controller, if known.
     var notActiveError: DatabaseError {

@@ -35,6 +35,8 @@ final class ControllerPeers {
     func roster() -> ControllersView {
         var view = core.backend.controllersView(acting: activeTerm, admin: adminAddress)
         view.rpc = core.address.text
+        view.obstacle = core.obstacle
+        view.metadataWentBack = core.metadataWentBack ? true : nil
         view.controllers = view.controllers.map(\.placed)
         return view
     }

@@ -35,6 +35,8 @@ protocol MetadataBackend: AnyObject {
     /// Why this controller cannot become active. Nil if nothing prevents it, or if the only reason is that another
     /// controller is active.
     var obstacle: String? { get }
+    /// Whether the backend has found its store emptied or rolled back.
+    var isHistoryLost: Bool { get }
 
     /// Reads the records with one of `prefixes` from the store itself, not from a cache.
     func readStored(

@@ -54,7 +54,7 @@ struct StatusVerbs {
         let findings = listed.map { finding in
             DoctorView.Finding(
                 code: finding.code.rawValue, severity: finding.severity.name, text: finding.text,
-                advice: finding.advice, runbook: finding.code.runbook,
+                advice: finding.advice, runbook: finding.runbook,
                 subjects: finding.subjects.map {
                     SubjectView(kind: $0.kind.rawValue, name: $0.name)
                 }, since: finding.since, causedBy: finding.causedBy?.rawValue)
