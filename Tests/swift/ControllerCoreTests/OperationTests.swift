@@ -221,10 +221,8 @@ import Testing
     }
 
     /// Repair has replaced node-2 with the spare, and node-2 has been back for longer than `rebalance.quiet`.
-    private func recovered(raisesLevels: Bool = true) -> ClusterSimulation {
-        var options = options()
-        options.raisesLevels = raisesLevels
-        let simulation = ClusterSimulation(seed: 5, options)
+    private func recovered() -> ClusterSimulation {
+        let simulation = ClusterSimulation(seed: 5, options())
         simulation.run(for: .seconds(4))
         simulation.operate(1, .configure(name: "rebalance.quiet", value: "2s"))
         simulation.crash(node: 1)
@@ -234,11 +232,10 @@ import Testing
         return simulation
     }
 
-    @Test(arguments: [false, true])
-    func aRepairedNodeBecomesTheNextSpareFromFormatSeven(raisesLevels: Bool) {
-        let simulation = recovered(raisesLevels: raisesLevels)
-        #expect(isSpare(simulation, 1) == raisesLevels)
-        #expect(placed(simulation, on: 1).isEmpty == raisesLevels)
+    @Test func aRepairedNodeBecomesTheNextSpare() {
+        let simulation = recovered()
+        #expect(isSpare(simulation, 1) == true)
+        #expect(placed(simulation, on: 1).isEmpty)
     }
 
     @Test(arguments: [false, true])

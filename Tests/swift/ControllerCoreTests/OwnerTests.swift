@@ -100,17 +100,6 @@ import Testing
         Tests.expectConverged(simulation, "refused")
     }
 
-    @Test func theyNeedTheFifthLevel() {
-        let request = Self.create()
-        #expect(TableRules.objection(to: request, splitBytesMax: 1, at: .fourth)?.code == .refused)
-        #expect(TableRules.objection(to: request, splitBytesMax: 1, at: .fifth) == nil)
-        let simulation = ClusterSimulation(seed: 3, .firstFormat)
-        simulation.run(for: .seconds(4))
-        simulation.request(1, .number)
-        simulation.run(for: .seconds(1))
-        #expect(simulation.responses[RequestID(1)]?.first??.code == .refused)
-    }
-
     @Test func noNumberIsGivenTwice() {
         let simulation = Self.cluster(seed: 4, nodes: 3, isEmpty: true)
         for request in 1...4 as ClosedRange<UInt64> {

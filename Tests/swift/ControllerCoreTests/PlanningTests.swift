@@ -36,14 +36,13 @@ import Testing
     @Test func tablesKeepToTheRules() {
         func code(
             _ name: String = "t", _ partitioning: Partitioning = .range, replicas: UInt8? = nil,
-            _ splits: [Bytes] = [], splitBytesMax: Int = 1_000,
-            at formatVersion: FormatVersion = .highest
+            _ splits: [Bytes] = [], splitBytesMax: Int = 1_000
         ) -> ErrorCode? {
             TableRules.objection(
                 to: .create(
                     name: name, partitioning: partitioning, engine: .lsm, replicas: replicas,
                     splitPoints: splits, ifMissing: false), splitBytesMax: splitBytesMax,
-                at: formatVersion)?.code
+                at: .highest)?.code
         }
         #expect(code() == nil)
         #expect(code("") == .invalidRequest)
@@ -62,19 +61,11 @@ import Testing
         #expect(code("t", .hash(virtualRanges: 1)) == .invalidRequest)
         #expect(code("t", .hash(virtualRanges: 16), [[1]]) == .invalidRequest)
         let longest = Limits.keyBytesMax
-        for (splits, isTaken) in [
-            ([Bytes(repeating: 1, count: longest)], false),
-            ([Bytes(repeating: 1, count: longest - 1_000)], true),
-            ([Bytes(repeating: 1, count: 600_000), Bytes(repeating: 2, count: 600_000)], false),
-            (
-                [Bytes(repeating: 1, count: 600_000), [2], Bytes(repeating: 3, count: 600_000)],
-                true
-            ),
+        for splits in [
+            [Bytes(repeating: 1, count: longest)],
+            [Bytes(repeating: 1, count: 600_000), Bytes(repeating: 2, count: 600_000)],
         ] {
             #expect(code("t", .range, splits, splitBytesMax: 4 << 20) == nil)
-            #expect(
-                code("t", .range, splits, splitBytesMax: 4 << 20, at: .first)
-                    == (isTaken ? nil : .tooLarge))
         }
     }
 

@@ -12,15 +12,13 @@ import Testing
 @Suite(.simulation) struct QuorumRecoveryPlanTests {
     /// Group 1 lost two of its three replicas, or three of five; with `isCutOff` only the controller did.
     private func cluster(
-        seed: UInt64, replicas: Int = 3, formatVersion: FormatVersion = .highest,
-        isCutOff: Bool = false
+        seed: UInt64, replicas: Int = 3, isCutOff: Bool = false
     ) -> (ClusterSimulation, lost: [Int]) {
         var options = ClusterSimulation.Options()
         options.nodes = 9
         options.settings.replicasDefault = replicas
         let simulation = ClusterSimulation(seed: seed, options)
         simulation.run(for: .seconds(4))
-        simulation.controller?.records.formatUpgrade = FormatUpgrade(formatVersion: formatVersion)
         simulation.operate(90, .configure(name: "rebalance", value: "off"))
         simulation.request(1, ControllerSimulationTests.create("t", splits: ["m"]))
         simulation.run(for: .seconds(2))
@@ -87,9 +85,6 @@ import Testing
     }
 
     @Test func refusalsSayWhatWouldWork() {
-        let (former, _) = cluster(seed: 3, formatVersion: .first)
-        former.operate(1, .revive(GroupID(1), from: nil))
-        #expect(Golden.mismatch(former.refusal(1), "old format version") == nil)
         let (simulation, lost) = cluster(seed: 3)
         simulation.operate(1, .revive(GroupID(2), from: nil))
         #expect(Golden.mismatch(simulation.refusal(1), "quorum intact") == nil)

@@ -13,10 +13,6 @@ private let shop = QuotaSubject(.user, "shop")
 private let quota = Quota(shop, QuotaAmounts(requests: 1_000))
 
 @Suite struct QuotaTests {
-    private func bench(_ formatVersion: FormatVersion = .highest) throws -> ControllerBench {
-        try ControllerBench(newCluster: NewCluster(formatVersion: formatVersion))
-    }
-
     private func refusal(_ change: QuotaChange, _ bench: ControllerBench) -> String? {
         refusal(in: bench.step(.operationRequest(RequestID(1), .quota(change))))
     }
@@ -27,7 +23,7 @@ private let quota = Quota(shop, QuotaAmounts(requests: 1_000))
     }
 
     @Test func changesBuildOnEachOtherAndApplyOnceDurable() throws {
-        let bench = try bench()
+        let bench = try ControllerBench()
         bench.holdsStores = true
         #expect(refusal(.set(shop, requests: 5, bytes: nil), bench) == nil)
         #expect(refusal(.set(shop, requests: nil, bytes: 7), bench) == nil)
@@ -42,27 +38,23 @@ private let quota = Quota(shop, QuotaAmounts(requests: 1_000))
     }
 
     @Test func aResigningControllerAnswers() throws {
-        let bench = try bench()
+        let bench = try ControllerBench()
         bench.holdsStores = true
         #expect(refusal(.set(shop, requests: 5, bytes: nil), bench) == nil)
         #expect(refusal(in: bench.step(.leaseLost)) != nil)
     }
 
     @Test(arguments: [
-        (
-            FormatVersion.fifth, QuotaChange.set(shop, requests: 1, bytes: nil),
-            "old format version"
-        ),
-        (.sixth, .set(shop, requests: 0, bytes: nil), "no limit"),
-        (.sixth, .set(shop, requests: .max, bytes: nil), "limit too high"),
-        (.sixth, .set(QuotaSubject(.table, "_x"), requests: 1, bytes: 1), "invalid table"),
-        (.sixth, .set(QuotaSubject(.user, "a b"), requests: 1, bytes: 1), "invalid user"),
-        (.sixth, .remove(shop), "unknown quota"),
+        (QuotaChange.set(shop, requests: 0, bytes: nil), "no limit"),
+        (.set(shop, requests: .max, bytes: nil), "limit too high"),
+        (.set(QuotaSubject(.table, "_x"), requests: 1, bytes: 1), "invalid table"),
+        (.set(QuotaSubject(.user, "a b"), requests: 1, bytes: 1), "invalid user"),
+        (.remove(shop), "unknown quota"),
     ])
-    func aRefusalStoresNothing(formatVersion: FormatVersion, change: QuotaChange, cause: String)
+    func aRefusalStoresNothing(change: QuotaChange, cause: String)
         throws
     {
-        let bench = try bench(formatVersion)
+        let bench = try ControllerBench()
         #expect(Golden.mismatch(refusal(change, bench), cause) == nil)
         #expect(bench.store.durable.quotas.isEmpty)
     }

@@ -87,16 +87,6 @@ import Testing
         #expect(timer.age(at: .init(now: now, wallClock: 9_060_000)) == .seconds(60))
     }
 
-    @Test func belowFormatVersion7NothingIsAwaitedOrStored() {
-        var options = ClusterSimulation.Options.firstFormat
-        options.spares = 1
-        let simulation = ClusterSimulation(seed: 1, options)
-        simulation.run(for: .seconds(4))
-        simulation.stop(node: 1)
-        simulation.run(for: .seconds(13))
-        #expect(Set(replaced(simulation)) == [1] && simulation.store.durable.stops.isEmpty)
-    }
-
     enum Override: CaseIterable {
         case noGrace, replace, weightZero, wipe
     }

@@ -518,7 +518,6 @@ import Testing
     /// What lacks comes back with none of the nodes that are waited for.
     @Test func revivedGroupsGetTheirReplicasWhileRepairWaits() throws {
         let simulation = cluster(seed: 12, nodes: 5) { $0.settings.groupsInitial = 5 }
-        simulation.controller?.records.formatUpgrade = FormatUpgrade(formatVersion: .second)
         func groups(on index: Int) -> Set<GroupID> { Set(placed(simulation, on: index)) }
         // Some groups lose two replicas, and either node has one of another group.
         let pairs = (0..<5).flatMap { first in (0..<first).map { (first, $0) } }

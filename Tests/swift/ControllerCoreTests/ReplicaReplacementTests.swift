@@ -39,7 +39,7 @@ import Testing
 
     @Test func theSwapWaitsUntilTheLearnerHasTheLog() throws {
         var cluster = FakeClusterState()
-        cluster.formatVersion = .seventh
+        cluster.formatVersion = .lowest
         cluster.groups.observe(newcomer: FakeClusterState.report(of: new.replica))
         cluster.report(members: [(14, .learner, match: 500)])
         #expect(try advance(operation(at: .catchingUp), in: cluster).storedChange == nil)

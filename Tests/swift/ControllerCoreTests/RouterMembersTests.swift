@@ -8,7 +8,6 @@ import Testing
 /// `RouterMembers` with a clock and a store.
 private struct Membership {
     var members = RouterMembers([])
-    var formatVersion = FormatVersion.highest
     private(set) var store: [Bytes: Bytes] = [:]
     private(set) var writes = 0
     private var seconds: UInt64 = 100
@@ -27,7 +26,7 @@ private struct Membership {
     mutating func handle(_ event: RouterEvent) {
         seconds += 1
         members.handle(event, now: now, wallClock: seconds * 1_000)
-        for change in members.takeChanges(at: formatVersion).changes {
+        for change in members.takeChanges().changes {
             writes += 1
             if case .put(let key, let value, _) = change { store[key] = value }
             if case .delete(let key) = change { store[key] = nil }
@@ -115,18 +114,6 @@ private func router(_ name: String, _ host: String) -> RouterIdentity {
         cluster.see([router("a", "127.0.0.1")])
         cluster.see([router("b", "127.0.0.1")], times: 3)
         #expect(cluster.states == [.down, .up])
-    }
-
-    @Test func nothingIsStoredUntilTheUpgradeIsFinalized() throws {
-        var cluster = Membership()
-        cluster.formatVersion = .fifth
-        cluster.see([first, second])
-        cluster.see([first], times: 3)
-        #expect(cluster.writes == 0)
-        cluster.formatVersion = .sixth
-        cluster.see([first])
-        try cluster.failOver()
-        #expect(cluster.states == [.up, .down])
     }
 
     @Test func nothingExpiresDuringAnOutage() {

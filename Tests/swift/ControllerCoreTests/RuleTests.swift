@@ -127,18 +127,16 @@ import Testing
         #expect(HotShardTests.operations(simulation).count == 2)
     }
 
-    @Test func coldShardsAreOnlyProposedBelowFormatVersionSeven() {
-        let simulation = HotShardTests.cluster(seed: 63, .even(40, rate: 100)) {
-            slow(&$0)
-            $0.raisesLevels = false
-        }
-        configure(simulation, [("merge.sustain", "60s"), ("merge.quiet", "60s")])
+    @Test func aProposedMergeIsWithdrawnWhenTheShardsAreUsedAgain() {
+        let simulation = HotShardTests.cluster(seed: 63, .even(40, rate: 100), slow)
+        configure(
+            simulation,
+            [("merge.cold", "propose"), ("merge.sustain", "60s"), ("merge.quiet", "60s")])
         simulation.run(for: .seconds(60))
         simulation.traffic?.setRate(1)
         simulation.run(for: .seconds(200))
         let proposed = simulation.controller?.operations.open.map(\.record) ?? []
         #expect(proposed.map(\.kind) == [.merge] && proposed.first?.step == .proposed)
-        // They are used again: the proposal goes.
         simulation.traffic?.setRate(40)
         simulation.run(for: .seconds(10))
         #expect(

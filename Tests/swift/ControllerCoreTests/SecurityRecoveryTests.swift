@@ -41,7 +41,7 @@ import Testing
             var inventory = NodeInventory(
                 cluster: 0xC1, node: node, controllerTerm: Term(1), isControlled: false,
                 mapRevision: .none, nodes: [], tables: [], groups: [])
-            inventory.formatVersion = FormatVersion.third.rawValue
+            inventory.formatVersion = FormatVersion.highest.rawValue
             if var state {
                 for user in state.users.indices { state.users[user].passwords = [] }
                 var writer = ByteWriter()

@@ -9,15 +9,14 @@ import Testing
 @testable import ControllerCore
 @testable import ControllerKit
 
-/// A controller at level 3 with an authority, which needs no real certificate here.
+/// A controller with an authority, which needs no real certificate here.
 final class SecurityBench {
     let bench: ControllerBench
     private var issued: UInt64 = 0
     static let clock: UInt64 = 1_800_000_000_000
 
     init(store: SimulatedStore = SimulatedStore(), accepts: Bool = true) throws {
-        bench = try ControllerBench(store: store, newCluster: NewCluster(formatVersion: .first))
-        bench.controller.records.formatUpgrade = FormatUpgrade(formatVersion: .third)
+        bench = try ControllerBench(store: store)
         bench.step(.clock(Self.clock))
         if accepts { try ask(.accept(Self.authority(1))) }
     }
@@ -382,20 +381,6 @@ private let node2 = Identity(.node, "node-2")
 }
 
 @Suite struct SecurityChangeTests {
-    @Test func nothingIsStoredBelowItsLevel() throws {
-        let bench = try SecurityBench(accepts: false)
-        bench.bench.controller.records.formatUpgrade = FormatUpgrade(formatVersion: .second)
-        #expect(
-            bench.refusal(.accept(SecurityBench.authority(1)))?.contains("kvctl upgrade status")
-                == true)
-        bench.bench.step(.foundSecurity(SecurityState(number: 1, mode: .require)))
-        #expect(bench.state.number == 0)
-        #expect(
-            !bench.bench.store.records.keys.contains {
-                $0.starts(with: StoreKey.security) || $0.starts(with: StoreKey.tokenPrefix)
-            })
-    }
-
     @Test func doorsCloseWhenAllHaveProof() throws {
         let bench = try SecurityBench()
         for (key, identity) in [("a", node1), ("b", node2)] {
@@ -629,54 +614,10 @@ private let node2 = Identity(.node, "node-2")
         #expect(bench.controller.security.state.mode == .require)
     }
 
-    /// A release created the cluster with `security.mode = require`, and nodes joined before that was stored.
-    @Test func anInitialUpgradeStoresTheSecurityState() throws {
-        let bench = try ControllerBench(store: .inInitialUpgrade())
-        bench.step(.clock(SecurityBench.clock))
-        bench.register(1, ControllerBench.registration("a"))
-        bench.step(.foundSecurity(Self.founded))
-        #expect(bench.store.durable.security.state.mode == .open)
-        // The node is not asked to mark its disks here.
-        bench.controller.records.formatUpgrade = try FormatUpgrade { key in
-            key == StoreKey.formatVersion
-                ? FormatVersionMarker(formatVersion: 3, version: "").encode()
-                : bench.store.records[key]?.value
-        }
-        let isPublished = bench.step(.foundSecurity(Self.founded)).contains { effect in
-            if case .security = effect { true } else { false }
-        }
-        #expect(isPublished && bench.store.durable.security.state.mode == .require)
-        #expect(bench.controller.security.state.number == 3)
-    }
-
-    @Test func aRequestDuringAnInitialUpgradeCannotLeaveTheClusterOpen() throws {
+    @Test(arguments: [FormatVersion.lowest, .highest])
+    func aNewClusterRespondsToSecurityRequestsAtOnce(version: FormatVersion) throws {
         let bench = try ControllerBench(
-            store: .inInitialUpgrade(), newCluster: NewCluster(security: Self.founded))
-        bench.step(.clock(SecurityBench.clock))
-        #expect(bench.controller.effectiveSecurity.mode == .require)
-        for _ in 0..<2 * FormatVersion.allCases.count { bench.advanceUpgrade() }
-        bench.step(.securityRequest(RequestID(1), .removeUser("absent")))
-        #expect(bench.store.durable.security.state.mode == .require)
-    }
-
-    /// Held below the format version of certificates, it would pass for a cluster that was founded open.
-    @Test func aHoldWaitsUntilAClosedClusterIsStoredAsOne() throws {
-        let bench = try ControllerBench(store: .inInitialUpgrade())
-        bench.step(.clock(SecurityBench.clock))
-        bench.step(.operationRequest(RequestID(1), .configure(name: "upgrade.hold", value: "on")))
-        for _ in 0..<2 * FormatVersion.allCases.count {
-            bench.advanceUpgrade()
-            bench.step(.foundSecurity(Self.founded))
-        }
-        #expect(bench.controller.formatVersion == .third)
-        #expect(bench.store.durable.security.state.mode == .require)
-    }
-
-    @Test(arguments: [true, false])
-    func aNewClusterRespondsToSecurityRequestsAtOnce(isCurrent: Bool) throws {
-        let bench = try ControllerBench(
-            newCluster: NewCluster(
-                formatVersion: isCurrent ? .highest : .second, security: Self.founded))
+            newCluster: NewCluster(formatVersion: version, security: Self.founded))
         bench.step(.clock(SecurityBench.clock))
         let token = JoinGrant(
             number: 1, secretHash: Bytes(repeating: 1, count: 32), kind: .node, name: nil,
@@ -686,8 +627,8 @@ private let node2 = Identity(.node, "node-2")
             guard case .securityResponse(RequestID(7), let result) = effect else { return nil }
             return if case .success = result { true } else { false }
         }
-        #expect(responses == [isCurrent])
-        #expect(bench.controller.security.state.mode == (isCurrent ? .require : .open))
+        #expect(responses == [true])
+        #expect(bench.controller.security.state.mode == .require)
     }
 
     /// A controller with that setting that comes to an open cluster closes nothing.

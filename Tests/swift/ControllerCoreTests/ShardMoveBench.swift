@@ -19,7 +19,6 @@ struct ShardMoveBench: ShardMoveCluster {
     static let target = GroupID(2)
 
     let settings = ControllerSettings(name: "test")
-    var formatVersion = FormatVersion.highest
     let formerCopyRetention = Nanoseconds.seconds(60)
     var leaderless: Set<GroupID> = []
     var downNodes: Set<NodeID> = []

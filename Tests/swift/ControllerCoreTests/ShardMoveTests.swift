@@ -180,17 +180,15 @@ import Testing
         #expect(bench.sent == verify)
     }
 
-    @Test(arguments: [FormatVersion.fifth, .sixth])
-    func aPauseCancelsDigestsFromFormatVersionSix(version: FormatVersion) throws {
+    @Test func aPauseCancelsDigests() throws {
         var bench = try start(at: .verify)
-        bench.formatVersion = version
         bench.succeed()
         bench.operation.isPaused = true
         bench.tick()
         bench.operation.isPaused = false
         bench.tick()
-        #expect(bench.holds == (version == .sixth ? 1 : 0))
-        #expect(bench.sent == (version == .sixth ? verify : nil))
+        #expect(bench.holds == 1)
+        #expect(bench.sent == verify)
     }
 
     // MARK: Cancellation

@@ -12,7 +12,7 @@ struct TableOperationBench: TableRestoreCluster, TableSwapCluster, QuorumRecover
     static let group = GroupID(1)
 
     let settings = ControllerSettings(name: "test")
-    let formatVersion = FormatVersion.shardInspection
+    let formatVersion = FormatVersion.highest
     let restoredAt: UInt64 = 0
     let activeSince = Instant.origin
     let owners = Owners()
@@ -60,7 +60,7 @@ struct TableOperationBench: TableRestoreCluster, TableSwapCluster, QuorumRecover
             nodes.add(node, now: .origin)
             let admission = Admission(
                 connection: ConnectionID(UInt64(node.id.rawValue)), incarnation: 1, version: "",
-                formatVersions: .first, record: node, isNew: false)
+                formatVersions: .supported(), record: node, isNew: false)
             nodes.connect(admission, now: .origin)
         }
         let group = Group(id: Self.group, engine: .lsm, placements: placements, state: .active)

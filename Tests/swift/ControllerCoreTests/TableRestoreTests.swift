@@ -13,7 +13,7 @@ import ValueCore
 @Suite(.simulation) struct TableRestoreTests {
     private typealias Base = ShardOperationTests
 
-    /// Two groups and table `t`, at level 4.
+    /// Two groups and table `t`.
     private static func cluster(
         seed: UInt64, backsUpData: Bool = false, names: Bool = false
     ) -> ClusterSimulation {
@@ -218,18 +218,6 @@ import ValueCore
         simulation.run(for: .seconds(10))
         #expect(Self.newest(simulation)?.step == .done, "\(simulation.log.suffix(20))")
         ControllerSimulationTests.expectConverged(simulation, "the name became free")
-    }
-
-    @Test func olderClustersRefuse() {
-        let simulation = Base.cluster(seed: 7, .firstFormat)
-        simulation.operate(1, .restoreTable(Self.wanted()))
-        simulation.operate(2, .backUpData)
-        simulation.operate(3, .drill(table: nil))
-        simulation.run(for: .seconds(1))
-        for request in 1...3 as ClosedRange<UInt64> {
-            #expect(simulation.refusal(request).contains("format version 4"))
-        }
-        #expect(simulation.store.durable.operations.isEmpty)
     }
 
     // MARK: Drills

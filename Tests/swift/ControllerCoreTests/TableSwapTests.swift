@@ -176,11 +176,6 @@ import ValueCore
             simulation.operate(1, .swapTables("live", other))
             #expect(Self.code(1, simulation) == code, "\(other)")
         }
-        let older = ShardOperationTests.cluster(seed: 1, .firstFormat)
-        older.request(9, Tests.create("u"))
-        older.run(for: .seconds(1))
-        older.operate(1, .swapTables("t", "u"))
-        #expect(Self.code(1, older) == .refused, "below format version 6")
     }
 
     @Test func unconfirmedReplicasMustNotFormAQuorum() {
