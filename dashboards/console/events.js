@@ -127,7 +127,7 @@ function row(entry, data, view) {
             entry.until ? h('p', {}, `Duration: ${duration(entry.until - entry.at)}`) : [],
             request ? h('p', {}, `Request from ${request.address}: `, h('code', {}, request.arguments), request.text ? `; ${request.text}` : '') : [],
             h('p', {class: 'ways'},
-                code ? h('span', {}, 'Runbook ', runbook({code, text: entry.text, subjects})) : [],
+                code ? h('span', {}, 'Runbook ', runbook({code, subjects})) : [],
                 entry.operation ? operationLink(address, entry.operation) : [],
                 entry.table ? h('a', {href: address.story({table: entry.table})}, 'Events of table ', name(entry.table)) : [],
                 entry.nodes.slice(0, 4).map((node) => h('a', {href: address.story({node})}, 'Events of ', name(node))),

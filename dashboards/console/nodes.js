@@ -76,7 +76,7 @@ function linkCell(link) {
 
 /** @param {{nodes: string[], omittedNodes: number, links: Link[]}} matrix */
 function linkMatrix({nodes, omittedNodes, links}) {
-    if (!links.length) return empty('No links are measured. That needs two running nodes and format version 7.');
+    if (!links.length) return empty('No links are measured. That needs two running nodes.');
     const bySender = Map.groupBy(links, (link) => link.from);
     const names = nodes.toSorted(compareNames);
     const column = (to) => [name(to), (from) => linkCell(bySender.get(from)?.find((link) => link.to === to)), true];

@@ -18,12 +18,12 @@ const PARAMETERS = {node: 'node', group: 'group', shard: 'shard', operation: 'op
 const NON_MEMBERS = ['RK028', 'RK071'];
 
 /**
- * A link to the runbook of a finding or alert. Events stored by older releases have only a text.
- * @param {{code: string, text?: string, subjects?: {kind: string, name: string}[]}} finding
+ * A link to the runbook of a finding or alert.
+ * @param {{code: string, subjects?: {kind: string, name: string}[]}} finding
  */
-export function runbook({code, text, subjects}) {
+export function runbook({code, subjects}) {
     const subject = NON_MEMBERS.includes(code) ? undefined : subjects?.find(({kind}) => kind in PARAMETERS);
-    const about = subject ? {[PARAMETERS[subject.kind]]: subject.name} : text && !subjects ? {about: brief(text)} : {};
+    const about = subject ? {[PARAMETERS[subject.kind]]: subject.name} : {};
     return h('a', {href: `#runbook?${new URLSearchParams({code, ...about})}`}, code);
 }
 
@@ -34,7 +34,7 @@ const mainKind = ({names}) => Object.keys(PARAMETERS).find((kind) => names[kind]
 export const fromAlert = (hash) => hash.replace(/^#runbook\/(\w+)\.md$/, '#runbook?code=$1');
 
 /** The finding's own subject takes precedence over a filter carried over from another page. */
-const subjectOf = (address) => address.get('about') ? undefined : SUBJECTS.find((word) => address.get(word) !== undefined);
+const subjectOf = (address) => SUBJECTS.find((word) => address.get(word) !== undefined);
 
 /** This runbook simulates the loss of each node, which is too expensive to poll. */
 const EXPENSIVE = 'RK030';
@@ -45,7 +45,7 @@ function ask({address}) {
     const subject = subjectOf(address);
     const value = address.get(subject);
     const given = !subject ? {} : {[subject === 'op' ? 'operation' : subject]: ['node', 'table'].includes(subject) ? value : Number(value)};
-    const page = call('runbook', {name: address.get('code') ?? '', words: address.get('about'), ...given});
+    const page = call('runbook', {name: address.get('code') ?? '', ...given});
     // A refusal is shown as the command's result.
     const answer = async ({text, words}) => [text, await diagnosticFor(words)?.ask().catch((error) => {
         if (error instanceof Failure) return error;
@@ -92,7 +92,7 @@ function stepOf({text, step}, page, view) {
     const press = () => {
         // Pin the subject, or the page would move on to another node once this step resolves the finding.
         const kind = mainKind(page);
-        if (kind && !address.get('about') && !subjectOf(address)) view.keep({[PARAMETERS[kind]]: page.names[kind]});
+        if (kind && !subjectOf(address)) view.keep({[PARAMETERS[kind]]: page.names[kind]});
         offer(view, change);
     };
     const state = {

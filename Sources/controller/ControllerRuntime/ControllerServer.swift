@@ -424,7 +424,6 @@ final class ControllerServer: LoopService {
         election.maintain(store, state, lacksResources: peers.metadataRaft?.resourceShortage != nil)
         siteRestores.expire()
         backups.maintainData(sessions)
-        backups.metadata?.updateFormat()
         guard let controller = core.controller else { return }
         core.sendWallClock()
         metrics.update(

@@ -16,8 +16,7 @@ public struct OutageTimeline: Hashable, Sendable, Codable {
     public var replaced = 0
     public var left = 0
 
-    /// Derives the timeline of the named nodes' outage from the controller's decisions and operations. Leader changes
-    /// are not recorded below format version 3.
+    /// Derives the timeline of the named nodes' outage from the controller's decisions and operations.
     init(
         of names: [String], in controller: Controller, _ decisions: [Decision],
         _ operations: [OperationRecord]

@@ -41,7 +41,7 @@ public struct SimulatedFleet {
 
     // MARK: Beginning
 
-    /// Creates a cluster at format version 1. `address` returns the RPC address of the n-th node, counting from 0.
+    /// Creates a new cluster. `address` returns the RPC address of the n-th node, counting from 0.
     public init(
         settings: ControllerSettings, nodes count: Int, spares: Int,
         address: (Int) -> String = { "node-\($0):7400" },
@@ -68,7 +68,6 @@ public struct SimulatedFleet {
         meter = nil
         clockOrigin = wallClock
         controller = Self.founded(settings, model.now)
-        // This replaces the controller above with one that creates the cluster at the highest version.
         takeOver()
     }
 

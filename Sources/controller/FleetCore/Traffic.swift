@@ -21,14 +21,12 @@ struct Traffic: FleetTraffic {
     private var shardsOf: [GroupID: [ShardID]] = [:]
     /// The cached report of each group, which is discarded when the group changes.
     private var leaderReports: [GroupID: LeaderReport] = [:]
-    private let transactionalTables: Set<TableID>
     private(set) var requests = Growth()
     private(set) var data = Growth()
 
     /// Creates traffic that reproduces the shard sizes and load in the heartbeats of real nodes. Group load that no
     /// listed shard accounts for is spread evenly over the group's other shards.
     init(_ shards: some Sequence<Shard>, _ reports: [NodeHeartbeat]) {
-        transactionalTables = Set(reports.flatMap { $0.load?.transactionalTables ?? [] })
         for shard in shards {
             self.shards.set(shard, for: shard.id)
             demands.set(ShardDemand(table: shard.table), for: shard.id)
@@ -164,14 +162,9 @@ struct Traffic: FleetTraffic {
 
     mutating func load(of node: NodeID, leading groups: [GroupID]) -> LoadReport? {
         let leaderReports = groups.map { leaderReport(of: $0) }
-        var report = LoadReport(
+        return LoadReport(
             groups: leaderReports.map(\.load),
             shards: Self.busiest(leaderReports.flatMap(\.busiest)))
-        if !transactionalTables.isEmpty {
-            report.transactionalTables = report.shards.compactMap { shards[$0.shard]?.table }
-                .filter { transactionalTables.contains($0) }
-        }
-        return report
     }
 
     /// Returns the shard sizes of those `groups` whose report has changed since it was last sent, and marks them as

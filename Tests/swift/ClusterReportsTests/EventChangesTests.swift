@@ -1,4 +1,4 @@
-// The net result of a story. That these are the controller's own words is shown by test_audit.py.
+// The net result of a sequence of events.
 
 import AdminAPI
 import KVBase
@@ -11,13 +11,14 @@ import Testing
 @Suite struct EventChangesTests {
     private static let time: UInt64 = 100
 
-    private func told(
-        _ at: UInt64, _ text: String, nodes: [UInt32] = [], group: UInt32 = 0, shard: UInt32 = 0
+    private func entry(
+        _ at: UInt64, _ event: ClusterEvent, nodes: [UInt32] = [], group: UInt32 = 0,
+        shard: UInt32 = 0
     ) -> Decision {
         var decision = Decision(
             number: at, at: at, nodes: nodes.map { NodeID($0) }, group: GroupID(group),
-            operation: text.hasPrefix("operation 7") ? OperationID(7) : .none,
-            shard: ShardID(shard), text: text)
+            operation: .none, shard: ShardID(shard), text: "")
+        decision.storedEvent = event
         decision.table = shard == 0 ? "" : "orders"
         return decision
     }
@@ -26,102 +27,90 @@ import Testing
         EventChanges(decisions, since: Self.time).net.mapValues { "\($0.then)>\($0.now)" }
     }
 
-    private func cut(_ at: UInt64, _ key: String, upper: UInt32, group: UInt32 = 1) -> Decision {
-        told(
-            at,
-            "operation 7 is done: shard 1 was cut at \(key): shard \(upper) has the keys from there on",
-            group: group, shard: 1)
+    private func cut(_ at: UInt64, _ key: String, upper: UInt32) -> Decision {
+        entry(
+            at, .shardSplit(shard: ShardID(1), upper: ShardID(upper), key: key), group: 1, shard: 1)
     }
 
     private func merge(_ at: UInt64, _ key: String, right: UInt32, group: UInt32 = 1) -> Decision {
-        told(
-            at,
-            "operation 7 is done: shard 1 has taken in shard \(right); to undo: kvctl split orders --at \(key) --to none",
-            group: group, shard: 1)
-    }
-
-    private func move(_ at: UInt64, _ shard: UInt32, _ from: Int, _ to: Int, _ end: String = "")
-        -> Decision
-    {
-        told(
-            at,
-            "operation 7: group \(to) has taken shard \(shard) over from group \(from) with epoch 2 and copies it\(end)",
-            shard: shard)
-    }
-
-    @Test(arguments: ["orders", "-t", "it's"], ["m", "a b", #"it's \xC3"#, "--at", "a --to none"])
-    func aQuotedKeyIsTheSameBoundary(table: String, key: String) {
-        let undo = Shell.kvctl("split", table, flags: ["--at", key, "--to", "none"])
-        let merged = told(
-            101, "operation 7 is done: shard 1 has taken in shard 2; to undo: \(undo)", group: 1,
+        entry(
+            at, .shardsMerged(shard: ShardID(1), upper: ShardID(right), key: key), group: group,
             shard: 1)
-        #expect(net(merged) == [.cut(ShardID(2)): "there>"])
-        #expect(net(merged, cut(102, key, upper: 3)).isEmpty)
+    }
+
+    private func move(_ at: UInt64, _ shard: UInt32, _ from: UInt32, _ to: UInt32) -> Decision {
+        entry(
+            at,
+            .shardHandedOver(
+                shard: ShardID(shard), from: GroupID(from), to: GroupID(to), epoch: Epoch(2),
+                isRollback: false), shard: shard)
+    }
+
+    private func setting(_ at: UInt64, _ name: String, _ from: String, _ to: String) -> Decision {
+        entry(at, .settingChanged(name: name, from: from, to: to, isDefault: false))
     }
 
     @Test func aFastClockDatesNothingBehindWhatFollowsIt() {
         let log = [
-            told(700, "split.rate is 700 now, was 500: set by the operator"),
-            told(90, "acts in term 6: c2"),
-            told(101, "split.rate is 900 now, was 700: set by the operator"),
+            setting(700, "split.rate", "500", "700"), entry(90, .plain(.controllerActive)),
+            setting(101, "split.rate", "700", "900"),
         ]
         let changes = EventChanges(DatedEvents(log, [], now: 1_000).decisions, since: Self.time)
         #expect(changes.net[.setting("split.rate")]?.then == "700")
     }
 
     @Test func whatWasChangedBackIsNoDifference() {
-        #expect(
-            net(
-                told(1, "split.rate is 5 now, was 2000: set by the operator"),
-                told(101, "split.rate is 6 now, was 5: set by the operator"),
-                told(102, "split.rate is 2000, the default now, was 6: set by the operator"),
-                told(103, "repair is off now, was auto: set by the operator"),
-                told(104, "repair is auto, the default now, was off: set by the operator"),
-                told(105, "refused a is b now, was c: set by the operator"))
-                == [.setting("split.rate"): "5>2000"])
+        let changes = net(
+            setting(1, "split.rate", "2000", "5"), setting(101, "split.rate", "5", "6"),
+            setting(102, "split.rate", "6", "2000"), setting(103, "repair", "auto", "off"),
+            setting(104, "repair", "off", "auto"), entry(105, .plain(.refused)))
+        #expect(changes == [.setting("split.rate"): "5>2000"])
     }
 
     @Test func nodesComeAndGo() {
+        func down(_ at: UInt64, _ id: UInt32) -> Decision {
+            entry(at, .nodeDown(node: "n\(id)", silenceMs: 5_000), nodes: [id])
+        }
+        func admitted(_ at: UInt64, _ id: UInt32, isNew: Bool) -> Decision {
+            entry(
+                at, .nodeAdmitted(node: "n\(id)", id: NodeID(id), address: "x:1", isNew: isNew),
+                nodes: [id])
+        }
+        func removed(_ at: UInt64, _ id: UInt32) -> Decision {
+            entry(at, .nodeRemoved(node: "n\(id)", id: NodeID(id)), nodes: [id])
+        }
+        // The next controller reports node 1 as down again.
+        let changes = net(
+            down(1, 1), down(2, 2), down(101, 1), admitted(102, 2, isNew: false),
+            admitted(103, 3, isNew: true),
+            removed(104, 3), admitted(105, 4, isNew: true), down(106, 5), removed(107, 5))
         #expect(
-            net(
-                told(1, "a is down: no heartbeat for 5000 ms", nodes: [1]),
-                told(2, "b is down: no heartbeat for 5000 ms", nodes: [2]),
-                // By the next controller.
-                told(101, "a is down: no heartbeat for 5000 ms", nodes: [1]),
-                told(102, "admitted node 2 b at x:1", nodes: [2]),
-                told(103, "admitted new node 3 c at x:2", nodes: [3]),
-                told(104, "c (node 3) is forgotten: asked for by the operator", nodes: [3]),
-                told(105, "admitted new node 4 d at x:3 as a spare", nodes: [4]),
-                told(106, "e is down: no heartbeat for 5000 ms", nodes: [5]),
-                told(107, "e (node 5) is forgotten: asked for by the operator", nodes: [5]))
-                == [.node(NodeID(2)): "down>up", .node(NodeID(4)): ">up", .node(NodeID(5)): "up>"])
+            changes == [
+                .node(NodeID(2)): "down>up", .node(NodeID(4)): ">up", .node(NodeID(5)): "up>",
+            ])
     }
 
-    @Test func aReplicaThatWentOnIsToldFromWhereItWas() {
-        #expect(
-            net(
-                told(
-                    101, "operation 7 is done: b has taken over group 1 from a", nodes: [1, 2],
-                    group: 1),
-                told(
-                    102, "operation 7 is done: c has taken over group 1 from b", nodes: [2, 3],
-                    group: 1),
-                told(
-                    103, "operation 7 is done: c has taken over group 2 from c", nodes: [3, 3],
-                    group: 2),
-                told(
-                    104,
-                    "operation 7 is done: group 3 goes on with 1 of 3 replicas, led by a; repair adds the others",
-                    group: 3),
-                told(
-                    105, "operation 7 is done: group 3 has a replica on b now, 2 of 3", nodes: [2],
-                    group: 3))
-                == [
-                    .replica(GroupID(1), NodeID(1)): "there>",
-                    .replica(GroupID(1), NodeID(3)): ">there",
-                    .quorumRecovery(GroupID(3)): ">1 of 3 replicas",
-                    .replica(GroupID(3), NodeID(2)): ">there",
-                ])
+    @Test func aReplicaThatMovedTwiceIsShownFromItsFirstNode() {
+        let changes = net(
+            entry(
+                101, .replicaReplaced(group: GroupID(1), from: "a", to: "b"), nodes: [1, 2],
+                group: 1),
+            entry(
+                102, .replicaReplaced(group: GroupID(1), from: "b", to: "c"), nodes: [2, 3],
+                group: 1),
+            entry(
+                103, .replicaReplaced(group: GroupID(2), from: "c", to: "c"), nodes: [3, 3],
+                group: 2),
+            entry(
+                104, .quorumRecovered(group: GroupID(3), left: 1, wanted: 3, isQuorumTable: false),
+                group: 3),
+            entry(105, .replicaAdded(group: GroupID(3), node: "b"), nodes: [2], group: 3))
+        let expected: [EventChanges.Item: String] = [
+            .replica(GroupID(1), NodeID(1)): "there>", .replica(GroupID(1), NodeID(3)): ">there",
+            .quorumRecovery(GroupID(3)): ">1 of 3 replicas",
+            .replica(GroupID(3), NodeID(2)): ">there",
+        ]
+        #expect(changes == expected)
     }
 
     @Test func cutsAndMergesCancelEachOther() {
@@ -133,14 +122,17 @@ import Testing
         #expect(
             net(move(101, 2, 2, 1), merge(102, "m", right: 2, group: 2), cut(103, "m", upper: 3))
                 == [.owner(ShardID(3)): "2>1"])
-        #expect(
-            net(cut(101, "a: shard 9 has the keys from there on", upper: 2))
-                == [.cut(ShardID(2)): ">there"])
+        #expect(net(merge(101, "m", right: 2)) == [.cut(ShardID(2)): "there>"])
     }
 
     @Test func aMoveThatTurnedRoundIsNone() {
-        #expect(net(move(101, 1, 1, 2), move(102, 1, 2, 1, " back")).isEmpty)
-        #expect(net(move(102, 1, 2, 1, " back")).isEmpty)
+        let rollback = entry(
+            102,
+            .shardHandedOver(
+                shard: ShardID(1), from: GroupID(2), to: GroupID(1), epoch: Epoch(3),
+                isRollback: true), shard: 1)
+        #expect(net(move(101, 1, 1, 2), rollback).isEmpty)
+        #expect(net(rollback).isEmpty)
         #expect(net(move(101, 1, 1, 2), move(102, 1, 2, 3)) == [.owner(ShardID(1)): "1>3"])
     }
 
@@ -155,6 +147,8 @@ import Testing
     }
 
     @Test(arguments: [true, false]) func whetherATableWasThere(isWhole: Bool) {
+        var restored = entry(106, .tableRestored(table: "back"))
+        restored.operation = OperationID(7)
         let changes = TableChanges(
             [
                 command(1, "table.create", #"{"ifMissing":true,"name":"old"}"#),
@@ -163,7 +157,7 @@ import Testing
                 command(103, "table.create", #"{"name":"a\"b\\","splits":["cut sho…"#),
                 command(104, "table.drop", #"{"name":"gone"}"#),
                 command(105, "table.drop", #"{"name":"never"}"#, "refused"),
-            ], [told(106, "operation 7 is done: table back is there: 5 records")],
+            ], [restored],
             since: Self.time, isWhole: isWhole
         ).changes
         #expect(Set(changes.keys) == ["old", "lax", #"a"b\"#, "gone", "back"])
@@ -173,7 +167,9 @@ import Testing
     }
 
     @Test func theEventLogReachesBackAsFarAsAllItsParts() {
-        let (first, later, asked) = (told(1, ""), told(50, ""), command(70, "drain", "{}"))
+        let (first, later, asked) = (
+            entry(1, .plain(.other)), entry(50, .plain(.other)), command(70, "drain", "{}")
+        )
         #expect(ClusterViews.reach(first, asked, auditFirst: 1, restoredAt: 0) == nil)
         #expect(ClusterViews.reach(later, asked, auditFirst: 1, restoredAt: 0)?.since == 50)
         #expect(ClusterViews.reach(later, asked, auditFirst: 69, restoredAt: 0)?.since == 70)

@@ -127,14 +127,11 @@ import Testing
         #expect(view("KVDown", isOver: true, worst: critical).urgency == "now")
     }
 
-    @Test func findingsAndLabelsNameThings() {
-        let named = LegacyLinks(nodes: ["node-1", "node-2"], tables: ["orders"])
-        #expect(
-            named.all(in: "group 2 lacks a replica: not active on node-1, node-2").placeholders
-                == ["group": "2", "node": "node-1"])
-        #expect(
-            named.all(in: "KVDiskLow (instance node-2, table orders): node-12 is full").placeholders
-                == ["node": "node-2", "table": "orders"])
-        #expect(named.all(in: "wait: operations 3, 4 and 5 more").map(\.name) == ["3", "4"])
+    @Test func theFirstNameOfEachKindFillsItsPlaceholder() {
+        let links: [EventLinks.Link] = [
+            .init("group", "2"), .init("node", "node-1"), .init("node", "node-2"),
+            .init("router", "router-1"),
+        ]
+        #expect(links.placeholders == ["group": "2", "node": "node-1"])
     }
 }

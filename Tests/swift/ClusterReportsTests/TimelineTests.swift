@@ -24,6 +24,7 @@ import Testing
             number: number, at: at, nodes: [], group: .none, operation: OperationID(operation),
             text: "decision \(number)")
         (decision.cause, decision.kind) = (cause, kind)
+        if kind == .leaders { decision.storedEvent = .leadersChanged(from: "", reason: "") }
         return decision
     }
 
@@ -90,15 +91,6 @@ import Testing
             hours.map { decision($0, at: $0 * hour) }, [], now: (acts ? 112 : 126) * hour)
         let wanted: [UInt64] = Array(100..<124) + (acts ? [123] : [123, 125])
         #expect(datedEvents.decisions.map { $0.at / hour } == wanted)
-    }
-
-    @Test func belowLevelThreeLeadersAreKnownByTheirWords() {
-        var leaders = decision(2, at: 10)
-        leaders.text = "node-2 leads group 1 instead of node-1"
-        #expect(
-            DatedEvents([decision(1, at: 20), leaders], [], now: 30).decisions.map(\.at) == [
-                20, 10,
-            ])
     }
 
     @Test func stepsStandByThemselves() {

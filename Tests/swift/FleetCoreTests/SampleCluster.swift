@@ -22,16 +22,9 @@ enum SampleCluster {
         return fleet
     }
 
-    /// As its controller hands it out at the highest level.
+    /// The copy that the fleet's controller hands out.
     static func copy(of fleet: SimulatedFleet) -> ClusterCopy {
-        let mark = FormatVersionMarker(formatVersion: FormatVersion.highest.rawValue, version: "")
-        let record = MetadataRecord(
-            key: FormatVersionMarker.key, value: mark.encode(), createRevision: Revision(1),
-            modRevision: Revision(1), lease: .none)
-        var copy = ClusterCopy(
-            of: fleet.controller,
-            fleet.snapshot.records.filter { $0.key != FormatVersionMarker.key } + [record],
-            now: fleet.now)
+        var copy = ClusterCopy(of: fleet.controller, fleet.snapshot.records, now: fleet.now)
         if copy.at < madeAt { copy.at = madeAt }
         return copy
     }

@@ -173,9 +173,9 @@ public struct DataBackupStatusView: Codable, Sendable {
     public var keepSeconds: UInt64
     public var lastVerify: Nullable<TrialView>
     public var lastDrill: Nullable<TrialView>
-    /// The time between uploads. Absent in release 0.3, where it is one second.
+    /// The time between uploads.
     public var intervalMillis: UInt64?
-    /// The time up to which every table can be restored, in Unix milliseconds; 0 if unknown. Absent in release 0.3.
+    /// The time up to which every table can be restored, in Unix milliseconds; 0 if unknown.
     public var recoveryPoint: UInt64?
 
     public init(
@@ -287,7 +287,7 @@ public struct DataBackupListView: Codable, Sendable {
     public var kept: [KeptLine]
     /// The names of damaged or missing objects.
     public var unusable: [String]
-    /// The latest 1,000 flushes and drops, newest first. Absent before 0.5.
+    /// The latest 1,000 flushes and drops, newest first.
     public var deletions: [DeletionLine]?
 
     public init(

@@ -11,8 +11,7 @@ public struct DecisionsView: Codable, Sendable {
 public struct DecisionView: Codable, Sendable {
     public var number: UInt64
     public var at: UInt64
-    /// The kind of entry: a controller `decision`, a change of `leaders`, or a `daemon` event. Below format version 3
-    /// it is always `decision`.
+    /// The kind of entry: a controller `decision`, a change of `leaders`, or a `daemon` event.
     public var kind: String
     public var text: String
     public var nodes: [String]
@@ -20,7 +19,7 @@ public struct DecisionView: Codable, Sendable {
     public var shard: UInt32?
     public var operation: UInt32?
     public var check: CheckView?
-    /// The decision in structured form. Controllers up to release 0.3 omit it.
+    /// The decision in structured form.
     public var event: EventView?
 
     public init(

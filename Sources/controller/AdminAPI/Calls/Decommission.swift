@@ -50,7 +50,7 @@ public struct DecommissionView: Codable, Sendable {
     public var moves: [Move]
     /// A warning if one zone or host would afterwards hold a majority of some group's replicas.
     public var warning: String?
-    /// True if the controller can run the decommission as a durable operation (`node.decommission`, format version 7).
+    /// Always true. Without it, kvctl 0.5 would drive the decommission itself instead of calling `node.decommission`.
     public var durable: Bool?
 
     public init(nodes: [String], moves: [Move], warning: String? = nil, durable: Bool? = nil) {

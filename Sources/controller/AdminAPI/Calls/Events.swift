@@ -117,9 +117,9 @@ public struct TimelineEntryView: Codable, Sendable {
     /// The kind of entry: `command`, `operation`, `decision`, `leaders`, `daemon`, `finding`, `relief` or `alert`.
     public var kind: String
     public var text: String
-    /// One event per step. Controllers up to release 0.3 send none.
+    /// One event per step.
     public var events: [EventView]
-    /// The objects that a finding, an alert or its resolution concerns. It needs format version 6.
+    /// The objects that a finding, an alert or its resolution concerns.
     public var subjects: [SubjectView]?
     public var nodes: [String]
     public var groups: [UInt32]
@@ -152,7 +152,7 @@ public struct TimelineView: Codable, Sendable {
     public var entries: [TimelineEntryView]
     /// The number of earlier entries that the limit cut off.
     public var omitted: Int
-    /// The request's search terms, echoed to show that they were applied. An older controller ignores and omits them.
+    /// The request's search terms, echoed to show that they were applied.
     public var words: String?
 
     public init(entries: [TimelineEntryView], omitted: Int, words: String? = nil) {

@@ -17,8 +17,7 @@ extension API {
         public var at: String
         /// The Redis database, from 0 (the default) to 15.
         public var database: Int?
-        /// Whether to include the stream counters `maxDeletedId` and `entriesAdded`. They are opt-in: kvctl 0.4 rejects
-        /// them.
+        /// Whether to include the stream counters `maxDeletedId` and `entriesAdded`.
         public var streamCounters: Bool?
 
         public init(pattern: String, at: String) {

@@ -120,7 +120,7 @@ public struct BackupStatusView: Codable, Sendable {
     public var problem: String
     public var snapshotEverySeconds: UInt64
     public var keepSeconds: UInt64
-    /// Whether new objects are encrypted. Absent in 0.3.
+    /// Whether new objects are encrypted.
     public var isEncrypted: Bool?
     /// The value of `backup.destination`, which the metadata and data backups share. Absent if `backup.to` is used
     /// instead.

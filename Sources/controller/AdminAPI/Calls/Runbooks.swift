@@ -9,8 +9,6 @@ extension API {
             "runbook", .viewer, .reads, "Show the runbook for a finding or alert")
         /// The code of a finding or the name of an alert.
         public var name: String
-        /// The message of the finding or alert, from which names of nodes, tables and other objects are taken.
-        public var words: String?
         public var table: String?
         public var node: String?
         public var group: UInt32?

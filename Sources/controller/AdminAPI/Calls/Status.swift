@@ -61,7 +61,7 @@ public struct StatusView: Codable, Sendable {
     public var groups: [GroupView]
     public var tables: Int
     public var routers: [RouterView]
-    /// All routers, including those that are down or stopped. Absent in 0.3.
+    /// All routers, including those that are down or stopped.
     public var routerMembers: [RouterMemberView]?
     public var verdict: String
     /// Whether every group has all its replicas, up to date.
@@ -182,7 +182,7 @@ public struct GroupView: Codable, Sendable {
     /// The replication factor.
     public var replicasWanted: Int
     public var replicas: [ReplicaView]
-    /// The group's health: `healthy`, `under_replicated` or `unavailable`. Absent in release 0.3.
+    /// The group's health: `healthy`, `under_replicated` or `unavailable`.
     public var health: String?
 
     public init(
@@ -242,9 +242,9 @@ public struct DoctorView: Codable, Sendable {
         public var advice: String
         /// The path of the runbook for this code.
         public var runbook: String
-        /// The objects that the finding concerns, most important first. Absent in 0.3.
+        /// The objects that the finding concerns, most important first.
         public var subjects: [SubjectView]?
-        /// When the problem began, in Unix milliseconds. Absent in release 0.3.
+        /// When the problem began, in Unix milliseconds.
         public var since: UInt64?
         /// The code of the finding that most likely explains this one.
         public var causedBy: String?
@@ -267,15 +267,14 @@ public struct DoctorView: Codable, Sendable {
     /// The cluster's overall state: `healthy`, `degraded` or `unavailable`. Findings of severity `notice` do not affect
     /// it.
     public var verdict: String
-    /// Whether all replicas are up to date. False while a node is stopped for maintenance. Absent in 0.1.
+    /// Whether all replicas are up to date. False while a node is stopped for maintenance.
     public var isWhole: Bool?
     public var findings: [Finding]
-    /// Whether any node backs up table data. Absent in release 0.3.
+    /// Whether any node backs up table data.
     public var hasDataBackup: Bool?
     /// The number of findings left out because of the request's `limit`; nil if the request had no limit.
     public var omitted: Int?
-    /// The cluster's health: `healthy`, `at_risk`, `degraded`, `unavailable` or `unknown`. Absent in release 0.3, like
-    /// `since` and `summary`.
+    /// The cluster's health: `healthy`, `at_risk`, `degraded`, `unavailable` or `unknown`.
     public var health: String?
     /// When the cluster entered the state in `health`, in Unix milliseconds.
     public var since: UInt64?
@@ -295,7 +294,7 @@ public struct TopView: Codable, Sendable {
         /// The table's reads per second. Leaders report only their busiest shards, so the other shards are not counted.
         public var reads: UInt64
         public var writes: UInt64
-        /// The table's share of the CPU cost of all requests, on all replicas. Absent before 0.5.
+        /// The table's share of the CPU cost of all requests, on all replicas.
         public var costPercent: UInt8?
 
         public init(name: String, reads: UInt64, writes: UInt64) {

@@ -132,7 +132,7 @@ extension API {
 
 public struct TablesView: Codable, Sendable {
     public var tables: [TableView]
-    /// The number of matching tables, before `offset` and `limit` are applied. Absent in release 0.3.
+    /// The number of matching tables, before `offset` and `limit` are applied.
     public var total: Int?
 
     public init(tables: [TableView], total: Int? = nil) {
@@ -254,7 +254,7 @@ public enum TableShards: Codable, Sendable {
 
 public struct ShardsView: Codable, Sendable {
     public var shards: [ShardView]
-    /// The number of matching shards, before `offset` and `limit` are applied. Absent in release 0.3.
+    /// The number of matching shards, before `offset` and `limit` are applied.
     public var total: Int?
 
     public init(shards: [ShardView], total: Int? = nil) {

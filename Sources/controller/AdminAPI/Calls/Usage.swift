@@ -246,8 +246,8 @@ public struct SlowRequestView: Codable, Sendable {
     public var router: String
     public var queueMillis: Nullable<Int>
     public var upstreamMillis: Nullable<Int>
-    /// The CPU time that the request took on nodes; `waitedMillis` is the rest of its duration. Absent below format
-    /// version 7, and for quorum tables.
+    /// The CPU time that the request took on nodes; `waitedMillis` is the rest of its duration. Absent for
+    /// quorum tables.
     public var executedMillis: Int?
     public var waitedMillis: Int?
     /// The SHA-1 digest of a script. Absent for other commands.

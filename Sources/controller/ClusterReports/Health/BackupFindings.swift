@@ -112,8 +112,7 @@ extension ClusterViews {
                     + "objects are not deleted, and names of new tables are not stored",
                 advice: "give every controller the backup settings of the nodes, and restart it")
         }
-        // Below this format version, the remedy is to finish the upgrade, which `status` reports.
-        if controller.formatVersion >= .dataBackup, let obstacle = controller.dataBackupObstacle,
+        if let obstacle = controller.dataBackupObstacle,
             controller.nodes.elements.contains(where: \.isLive)
         {
             return Finding(

@@ -14,7 +14,6 @@ public struct Detectors {
     private var tenants = NoisyTenantCheck()
     private var operations = StuckOperationCheck()
     private var missing = MissingTelemetryCheck()
-    private var includesTimedWork = false
 
     /// Runs the checks and updates `findings`. The active controller calls it once a second.
     public mutating func observe(_ inputs: TelemetryInputs, _ views: ClusterViews) {
@@ -60,12 +59,6 @@ public struct Detectors {
     public mutating func record(
         _ round: [ClientHeat], from router: ConnectionID, _ controller: Controller, now: Instant
     ) {
-        // Routers learn what scripts and scans cost from format version 7, which is no change in a client's load.
-        if exchange(&includesTimedWork, with: controller.formatVersion >= .measuredLoad)
-            != includesTimedWork
-        {
-            tenants = NoisyTenantCheck()
-        }
         let loads = round.map { client in
             let cost = client.shards.reduce(UInt64(0)) { $0 &+ $1.heat.smallRequests }
             let table = client.shards.max { $0.heat.time < $1.heat.time }

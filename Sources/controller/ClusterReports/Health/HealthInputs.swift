@@ -40,7 +40,7 @@ public struct HealthInputs {
 public struct TelemetryInputs {
     let telemetry: ClusterTelemetry
     let checksTraffic: Bool
-    /// The names of live daemons whose version sends telemetry.
+    /// The names of the live daemons, which should send telemetry.
     public var nodes: [String] = []
     public var routers: Set<String> = []
     /// The certificates of the active controller, which sends no telemetry.

@@ -179,7 +179,7 @@ public struct ClusterOverview {
 }
 
 extension NodeStatus {
-    /// The usage of each disk's file system. It comes from heartbeats, so it is also known for nodes of older versions.
+    /// The usage of each disk's file system.
     var fileSystems: [FileSystemUsage] {
         disks.map {
             FileSystemUsage(

@@ -238,9 +238,7 @@ extension ClusterViews {
                 "the group loses the writes that "
                     + (lost.isEmpty ? "this replica lacks" : "only \(lost) had") + ": \(loss)",
                 "shards that were created, split, merged or moved in the lost entries "
-                    + (controller.formatVersion >= .adoptedShards
-                        ? "continue from the newest copy in any group, or empty if there is none"
-                        : "stay unavailable below format version 5: see Runbooks/lose-a-quorum.md"),
+                    + "continue from the newest copy in any group, or empty if there is none",
                 "a lost replica that returns is deleted, or kept and shown by doctor when it has "
                     + "writes that the group lacks",
                 "repair adds replicas until the group reaches its replication factor",

@@ -27,7 +27,7 @@ struct EventChanges {
     }
 
     struct Cut: Hashable {
-        /// The name of the split shard's table. It is empty for events recorded below format version 3.
+        /// The name of the split shard's table.
         var table: String
         var key: String
     }

@@ -138,26 +138,21 @@ extension RunbookView {
 }
 
 extension ClusterViews {
-    /// Returns the state of the finding or alert `code`. `text` is the message of the occurrence that the caller asks
-    /// about, and `findings` holds all findings, most severe first.
+    /// Returns the state of the finding or alert `code`. `findings` holds all findings, most severe first.
     public func alertState(
-        of code: String, about subject: EventSubject?, told text: String, findings: [Finding]
+        of code: String, about subject: EventSubject?, findings: [Finding]
     ) -> AlertState {
         let decisions = controller.storedDecisions
         // Removed nodes count, so that the runbook still applies after its last step.
-        let legacy = LegacyLinks(
-            nodes: Set(controller.nodes.elements.map(\.record.name))
-                .union(removedNodes.values),
-            tables: Set(controller.tables.elements.map(\.name)))
+        let nodes = Set(controller.nodes.elements.map(\.record.name)).union(removedNodes.values)
         // A command must not be filled in with a router, or with a node that was never admitted.
         func known(_ links: [EventLinks.Link]) -> [EventLinks.Link] {
-            links.filter { $0.kind != Subject.Kind.node.rawValue || legacy.nodes.contains($0.name) }
+            links.filter { $0.kind != Subject.Kind.node.rawValue || nodes.contains($0.name) }
         }
         func links(of decision: Decision) -> [EventLinks.Link] {
-            known(decision.links?.all ?? legacy.all(in: decision.text))
+            known(decision.links?.all ?? [])
         }
-        var wanted = legacy.all(in: String(text.prefix(1_024))).placeholders
-        if let link = subject?.link { wanted[link.kind] = link.name }
+        let wanted = subject.map { [$0.link.kind: $0.link.name] } ?? [:]
         // Only the main subject is compared, since the others change while a finding lasts.
         let main = AlertState.placeholderKinds.first { wanted[$0] != nil }
         func isMeant(_ links: [EventLinks.Link]) -> Bool {

@@ -221,12 +221,7 @@ extension ClusterViews {
         }
         switch decision.kind {
         case .decision, .leaders, .daemon: return false
-        case .finding, .relief, .alert:
-            let link = subject.link
-            let links =
-                decision.links?.all
-                ?? LegacyLinks(nodes: [link.name], tables: [link.name]).all(in: decision.text)
-            return links.contains(link)
+        case .finding, .relief, .alert: return decision.links?.all.contains(subject.link) == true
         }
     }
 
@@ -238,7 +233,7 @@ extension ClusterViews {
 
     private func isAbout(table name: String, _ decision: Decision) -> Bool {
         if !decision.table.isEmpty { return decision.table == name }
-        // Below format version 3 the table is not recorded.
+        // Entries that release 0.1 stored name no table.
         let table =
             controller.shards[decision.shard]?.table
             ?? controller.records.storedOperation(decision.operation)?.record.work?.table

@@ -15,11 +15,7 @@ extension ClusterViews {
             daemons: controller.daemons.map { daemon in
                 UpgradeView.Daemon(
                     name: daemon.name, kind: "\(daemon.kind)",
-                    // The first release does not say its version.
-                    version: Nullable(
-                        daemon.formatVersions.map { _ in
-                            daemon.version.isEmpty ? "0.1" : daemon.version
-                        }),
+                    version: Nullable(daemon.formatVersions.map { _ in daemon.version }),
                     lowest: Nullable(daemon.formatVersions?.lowest),
                     highest: Nullable(daemon.formatVersions?.highest), up: daemon.isUp,
                     isActive: daemon.kind == .controller && daemon.name == activeController,

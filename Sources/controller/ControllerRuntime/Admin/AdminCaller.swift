@@ -42,14 +42,11 @@ extension ControllerSession: AdminCaller {
     var name: String { connection.peer?.name ?? "" }
     var address: SocketAddress { connection.remoteAddress }
 
-    /// Sends a response, in several frames if it needs them and the tool supports that. Sends `.tooLarge` otherwise.
+    /// Sends a response, or `.tooLarge` if it exceeds the limit. Only a tool accepts one in several frames.
     func reply(_ token: UInt32, _ json: Bytes) {
-        let knowsPieces =
-            connection.peer.map {
-                $0.role == .operatorTool
-                    && $0.formatVersions.highest >= FormatVersion.loggedUpdates.rawValue
-            } ?? false
-        let most = knowsPieces ? Limits.responseBytesMax : Limits.frameBytesMax - 16
+        let most =
+            connection.peer?.role == .operatorTool
+            ? Limits.responseBytesMax : Limits.frameBytesMax - 16
         guard json.count <= most else {
             return adminFailure(
                 token,

@@ -117,10 +117,9 @@ final class AuditLog {
         if let user = origin?.user { shown["clientUser"] = .string(user) }
         if let address = origin?.address { shown["clientAddress"] = .string(address) }
         let text = JSONValue.object(shown).encoded(pretty: false)
-        let proven = controller.formatVersion >= .authentication ? caller.principal.auditName : nil
         let request = Request(
             number: controller.auditHead.next,
-            caller: Self.cut(caller.name, 128), proven: proven,
+            caller: Self.cut(caller.name, 128), proven: caller.principal.auditName,
             address: caller.address.description, verb: Self.cut(verb, 128))
         append(request, .requested(arguments: Self.cut(text, Self.textBytesMax)))
         return request

@@ -70,14 +70,8 @@ final class BackupService: Sendable {
     /// The time between two checks that the destination still holds what was stored there.
     private static let checkInterval = Nanoseconds.seconds(30)
 
-    /// How long an encrypted backup waits for format version 6 before it fails, which lets a running upgrade finish.
-    private static let formatGracePeriod = Nanoseconds.seconds(10)
-
     let archive: BackupArchive
     var destination: any ObjectStore { archive.destination }
-    /// Whether the backup must be encrypted and the cluster has not reached format version 6, which that requires.
-    /// While true, nothing is stored, not even as plaintext.
-    private let awaitsFormat: Atomic<Bool>
     private let wanted: Mutex<BackupSettings>
     private let log: ComponentLog
     let metrics: BackupMetrics
@@ -95,7 +89,6 @@ final class BackupService: Sendable {
         log: ComponentLog, metrics: BackupMetrics, receive: @escaping (Request) -> Void
     ) throws(DatabaseError) {
         archive = BackupArchive(destination, keys: keys)
-        awaitsFormat = Atomic(!keys.isEmpty)
         wanted = Mutex(settings)
         self.log = log
         self.metrics = metrics
@@ -115,12 +108,6 @@ final class BackupService: Sendable {
     var settings: BackupSettings {
         get { wanted.withLock { $0 } }
         set { wanted.withLock { $0 = newValue } }
-    }
-
-    func follow(_ version: FormatVersion) {
-        if version >= .backupDestinations, awaitsFormat.exchange(false, ordering: .relaxed) {
-            wakeUp.signal()
-        }
     }
 
     /// Starts a session when this controller becomes active, and returns its number.
@@ -352,13 +339,6 @@ final class BackupService: Sendable {
     private func proceed(_ work: inout Work, now: Instant) throws(DatabaseError) {
         guard work.writer != nil else { return }
         if let refusal = work.refusal { throw refusal }
-        if awaitsFormat.load(ordering: .relaxed) {
-            guard now >= (work.behindSince ?? now) + Self.formatGracePeriod else { return }
-            throw DatabaseError(
-                .refused,
-                "encrypting the metadata backup needs format version 6: finish the upgrade "
-                    + "(kvctl upgrade status), or unset backup.key until then")
-        }
         if !work.hasBegun {
             let from = try work.writer?.begin() ?? nil
             work.hasBegun = true

@@ -52,12 +52,7 @@ final class MetadataBackupManager {
 
     func start() {
         guard let controller = core.controller else { return }
-        updateFormat()
         session = service.begin(cluster: controller.cluster)
-    }
-
-    func updateFormat() {
-        if let formatVersion = core.controller?.formatVersion { service.follow(formatVersion) }
     }
 
     func stop() {

@@ -91,9 +91,7 @@ final class SiteRestores {
             switch result {
             case .failure(let error): jobs.end(id, .failure(error))
             case .success(let plan):
-                if let sample = plan.sample,
-                    core.controller?.formatVersion ?? .first >= .backupDestinations
-                {
+                if let sample = plan.sample {
                     var source = plan.source
                     source.secrets.credentials = opened.currentCredentials
                     core.step(.restoreSource(.probe(id, source, object: sample)))
@@ -264,12 +262,6 @@ final class SiteRestores {
             problems: plan.problems.map { BackupFindingView(name: $0.table, problem: $0.problem) })
         (view.source, view.notes) = (plan.source.location, plan.notes)
         view.incompleteKeys = listedKeys(of: plan)
-        if controller.formatVersion < .largeFields, !plan.incompleteCollections.isEmpty {
-            view.notes.append(
-                "below format version 7, nodes of release 0.4 may restore these collections damaged, "
-                    + "and nothing checks them: finalize the upgrade first, or run kvctl table verify after it"
-            )
-        }
         var requests = plan.requests
         if arguments.replaceKeys == true,
             let index = requests.firstIndex(where: { $0.name == Table.keyspace })

@@ -63,10 +63,10 @@ struct HealthFacts {
         -> TelemetryInputs
     {
         var inputs = TelemetryInputs(telemetry, checksTraffic: settings.checksTraffic)
-        inputs.routers = Set(sessions.routers.filter(\.supportsTelemetry).map(\.name))
+        inputs.routers = Set(sessions.routers.map(\.name))
         inputs.nodes = controller.nodes.elements.filter(\.isLive).compactMap { node in
-            node.connection.flatMap { sessions[$0]?.connection.peer }
-        }.filter(\.supportsTelemetry).map(\.name)
+            node.connection.flatMap { sessions[$0]?.connection.peer?.name }
+        }
         inputs.ownCertificates = ownCertificates()
         inputs.ownMemory = MemoryWatch.process.state.map { ($0, MemoryWatch.process.uptime) }
         return inputs

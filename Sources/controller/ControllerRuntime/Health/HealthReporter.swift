@@ -58,10 +58,6 @@ final class HealthReporter {
     func report(_ views: ClusterViews) -> HealthReport {
         let report = monitor.report(facts.inputs(), views)
         latestFindings = report.findings
-        // Routers of earlier releases never report the setting.
-        for router in facts.sessions.routers where !router.supportsTelemetry {
-            record(router, hidesNames: false)
-        }
         metrics.publish(report, allowsNames: namePolicy.allowsNames)
         return report
     }

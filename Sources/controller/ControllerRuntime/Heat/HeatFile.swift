@@ -17,8 +17,7 @@ struct HeatFile: Sendable {
     let path: String
     let cluster: UInt64
 
-    /// Returns the file for the per-node or per-client history, or this file if `kind` is nil. Each kind has its own
-    /// file, because older controllers would treat records of an unknown kind as corrupt.
+    /// Returns the file for the per-node or per-client history, or this file if `kind` is nil.
     func of(_ kind: HeatPart.Kind?) -> HeatFile {
         switch kind {
         case nil: self

@@ -245,7 +245,6 @@ final class HeatStore {
     }
 
     func receive(_ response: Result<HeatCopy, DatabaseError>, of name: String) {
-        // A controller of an earlier release does not know the verb.
         guard case .success(let copy) = response,
             let bytes = Base64.decode(Bytes(copy.records.utf8))
         else {

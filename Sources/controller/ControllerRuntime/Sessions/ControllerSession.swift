@@ -84,10 +84,6 @@ final class ControllerSession: RPCConnectionDelegate {
         reportedAt.map { now - $0 > DaemonSample.staleAfter } ?? false
     }
 
-    /// Whether the peer supports format versions. Daemons of the first release do not, and would register and request
-    /// the map again if the role were resent.
-    var knowsFormatVersions: Bool { connection.peer.map { $0.formatVersions != .first } ?? false }
-
     // MARK: Sending
 
     /// Tells a node or router whether this controller is active. If it is not, this also ends the peer's map updates
@@ -95,7 +91,6 @@ final class ControllerSession: RPCConnectionDelegate {
     func sendRole(of core: CoreDriver) {
         guard let role = connection.peer?.role, role == .node || role == .router else { return }
         var controllerRole = core.role
-        if !knowsFormatVersions { controllerRole.formatVersions = nil }
         controllerRole.wantsClientHeat = role == .router
         if role == .node {
             controllerRole.copyRate = core.controller?.copyRateLimit
@@ -121,10 +116,10 @@ final class ControllerSession: RPCConnectionDelegate {
         }
     }
 
-    /// Sends the security state, if the peer is a node or router that supports authentication.
+    /// Sends the security state, if the peer is a node or router.
     func send(_ state: SecurityState) {
         guard let peer = connection.peer, peer.role == .node || peer.role == .router,
-            peer.formatVersions.highest >= FormatVersion.authentication.rawValue, state.number > 0
+            state.number > 0
         else { return }
         let visible = peer.role == .router ? state : state.withoutPasswords
         connection.send(.security) { visible.encode(into: &$0) }

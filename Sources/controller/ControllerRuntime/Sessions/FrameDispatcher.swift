@@ -62,9 +62,7 @@ final class FrameDispatcher: ControllerSessionDelegate {
                 register(local)
             }
         }
-        if core.controller?.isActive != true || session.knowsFormatVersions {
-            session.sendRole(of: core)
-        }
+        session.sendRole(of: core)
         if let controller = core.controller, controller.isActive {
             session.send(controller.security.state)
         }

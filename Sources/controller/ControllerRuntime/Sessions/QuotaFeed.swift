@@ -36,11 +36,7 @@ final class QuotaFeed {
         guard core.controller?.isActive == true, let quotas = core.controller?.quotas.stored else {
             return
         }
-        let routers = sessions.values.filter { session in
-            guard let peer = session.connection.peer else { return false }
-            return peer.role == .router
-                && peer.formatVersions.highest >= FormatVersion.quotas.rawValue
-        }
+        let routers = sessions.values.filter { $0.connection.peer?.role == .router }
         for (router, shares) in updates(of: quotas, for: routers, now: core.loop.now) {
             router.connection.send(.quotaShares) { writer in
                 for share in shares { share.encode(into: &writer) }

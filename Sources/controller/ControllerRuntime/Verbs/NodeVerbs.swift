@@ -73,6 +73,6 @@ struct NodeVerbs {
         call.succeed(
             DecommissionView(
                 nodes: plan.nodes.map(views.nodeName), moves: moves, warning: plan.warning,
-                durable: views.controller.formatVersion >= .decommissions))
+                durable: true))
     }
 }

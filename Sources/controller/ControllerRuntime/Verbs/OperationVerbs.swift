@@ -49,7 +49,7 @@ struct OperationVerbs {
                 var plan = plan
                 let caveat =
                     "the split fails if the table holds large hashes, lists, sets, sorted sets or streams, "
-                    + "which was not checked: its leader did not respond in time, or runs a release before 0.5"
+                    + "which was not checked: its leader did not respond in time"
                 plan.warning = [caveat, plan.warning].compactMap(\.self).joined(separator: "; ")
                 call.succeed(plan: plan)
             }

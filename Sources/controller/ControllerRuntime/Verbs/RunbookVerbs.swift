@@ -34,8 +34,7 @@ struct RunbookVerbs {
         context.ifKnown(subject, call.context) { views in
             let found = health.report(views)
             let matter = views.alertState(
-                of: runbook.code, about: subject, told: call.request.words ?? "",
-                findings: found.findings)
+                of: runbook.code, about: subject, findings: found.findings)
             call.succeed(RunbookView(runbook, matter, standing: views.progress(of:)))
         }
     }

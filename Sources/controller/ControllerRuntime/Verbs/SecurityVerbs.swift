@@ -36,13 +36,6 @@ struct SecurityVerbs {
 
     func acceptCertificates(_ call: APICall<API.EnableAuthentication>) throws(DatabaseError) {
         let controller = try context.controller()
-        // Checked before a CA root secret is generated.
-        guard controller.formatVersion >= .authentication else {
-            throw DatabaseError(
-                .refused,
-                "certificates need format version 3, but the cluster is at \(controller.formatVersion.rawValue): see "
-                    + "kvctl upgrade status")
-        }
         guard controller.security.state.signing == nil else { return submit(.accept(nil), call) }
         if keyring.rootSecret == nil { try keyring.store(rootSecret: RootSecret.generate()) }
         submit(.accept(try authority(.signing, controller.security)), call)
@@ -114,7 +107,7 @@ struct SecurityVerbs {
         }
         let controller = try context.controller()
         guard
-            controller.formatVersion < .authentication || controller.security.state.number > 0
+            controller.security.state.number > 0
                 || controller.effectiveSecurity.mode == .open
         else {
             throw DatabaseError(

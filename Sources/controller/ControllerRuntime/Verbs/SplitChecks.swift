@@ -12,7 +12,7 @@ final class SplitChecks {
     enum Verdict {
         case accepted
         case refused(DatabaseError)
-        /// The leader did not answer in time, or runs a release that does not support split checks.
+        /// The leader did not answer in time.
         case unknown
     }
 
@@ -58,12 +58,8 @@ final class SplitChecks {
         guard let controller = core.controller, let shard = controller.shards[check.shard],
             let group = controller.groups[shard.group], group.hasLeader,
             let node = controller.nodes[group.leader.node],
-            let connection = node.connection.flatMap({ sessions[$0]?.connection }),
-            let peer = connection.peer
+            let connection = node.connection.flatMap({ sessions[$0]?.connection })
         else { return retry(id) }
-        guard peer.formatVersions.highest >= FormatVersion.shardInspection.rawValue else {
-            return finish(id, .unknown)
-        }
         let message = NodeCommands(
             controllerTerm: controller.term, sequence: node.sequence,
             commands: [NodeCommand(id: id, action: .checkSplit(shard.group, shard.id))])
