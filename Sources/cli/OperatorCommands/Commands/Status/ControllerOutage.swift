@@ -31,13 +31,14 @@ enum ControllerOutage {
             unreachable: zip(addresses, responses).filter { $0.1 == nil }.map {
                 names[$0.0] ?? $0.0
             },
-            standby: responses.compactMap { $0?.name })
+            standby: responses.compactMap { $0?.name },
+            halted: responses.compactMap { $0?.metadataWentBack == true ? $0?.name : nil })
         var view = DoctorView(
             verdict: ClusterVerdict.uncontrolled.rawValue,
             findings: [
                 DoctorView.Finding(
                     code: finding.code.rawValue, severity: finding.severity.name,
-                    text: finding.text, advice: finding.advice, runbook: finding.code.runbook,
+                    text: finding.text, advice: finding.advice, runbook: finding.runbook,
                     subjects: finding.subjects.map {
                         SubjectView(kind: $0.kind.rawValue, name: $0.name)
                     })

@@ -146,6 +146,8 @@ final class EtcdNode: MetadataBackend {
         return store.isLoaded ? nil : "the metadata is being read from etcd"
     }
 
+    var isHistoryLost: Bool { store.isHistoryLost }
+
     private var outage: String? { store.outage ?? session.outage }
 
     func readStored(

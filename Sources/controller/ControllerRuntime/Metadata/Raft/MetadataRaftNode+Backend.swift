@@ -30,6 +30,9 @@ extension MetadataRaftNode: MetadataBackend {
         return leadingMember.map { ($0.name, $0.address) }
     }
 
+    /// Only the nodes can reveal a rollback of the embedded store.
+    var isHistoryLost: Bool { false }
+
     var obstacle: String? {
         guard replica == nil else { return resourceShortage?.message }
         return "it is not a member of the controllers yet"
