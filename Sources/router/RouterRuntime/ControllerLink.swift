@@ -28,6 +28,11 @@ final class ControllerLink {
 
     private static let refreshInterval = Nanoseconds.milliseconds(20)
 
+    fileprivate static let clusterTooOld = DatabaseError(
+        .refused,
+        "the cluster is below format version \(FormatVersion.lowest.rawValue), which this router requires:"
+            + " finalize the upgrade with the previous release, or run kvctl cluster upgrade --offline")
+
     private struct PendingTableRequest {
         var request: TableRequest
         var origin: RequestOrigin?
@@ -89,7 +94,6 @@ final class ControllerLink {
         }
     }
 
-    /// Sends quota usage. Quotas exist only from format version 6, so the controller knows the frame.
     func report(_ usage: [QuotaUsage]) {
         activeConnection?.send(.quotaUsage) { writer in
             for quota in usage { quota.encode(into: &writer) }
@@ -148,7 +152,7 @@ final class ControllerLink {
                 didClaimActive(index, in: Term(update.to.rawValue >> 32))
             }
         case .controllerRole:
-            let role = try ControllerRole(from: &reader)
+            let role = try readRole(from: &reader, of: ends[index])
             if let formatVersions = role.formatVersions {
                 router.raiseFormatVersion(to: formatVersions.finalized)
             }
@@ -158,7 +162,6 @@ final class ControllerLink {
                 choice.didStandBy(index)
                 return
             }
-            // Controllers of the first release send their term only with the map.
             didClaimActive(index, in: role.formatVersions?.term)
             if !ends[index].isWatched { ends[index].watch(from: router.core.map.revision) }
             sendWaiting()
@@ -178,6 +181,24 @@ final class ControllerLink {
                 "protocol error: the router received an unexpected \(kind) message from a controller"
             )
         }
+    }
+
+    /// Decodes a controller's role. Throws `clusterTooOld` if it announces a format version at which this router does
+    /// not run, which closes the connection before the first map.
+    private func readRole(from reader: inout ByteReader, of end: ControllerEnd)
+        throws(DatabaseError) -> ControllerRole
+    {
+        let role: ControllerRole
+        do {
+            role = try ControllerRole(from: &reader)
+        } catch {
+            // `FormatVersion` has no case for such a version. The greeting alone does not prove one, since a controller
+            // may greet before it has read the metadata.
+            let greeted = end.connection?.peer?.formatVersions.lowest ?? .max
+            throw greeted < FormatVersion.lowest.rawValue ? Self.clusterTooOld : error
+        }
+        guard role.formatVersions?.finalized ?? .lowest >= .lowest else { throw Self.clusterTooOld }
+        return role
     }
 
     fileprivate func endDidClose(_ index: Int) {
@@ -274,15 +295,10 @@ final class ControllerLink {
             return
         }
         requests.update(id) { $0.end = target }
-        let takesOrigin =
-            connection.peer.map {
-                $0.formatVersions.highest >= FormatVersion.hashConversion.rawValue
-            }
-            ?? false
         connection.send(.tableRequest) {
             $0.write(id)
             requests[id]!.request.encode(into: &$0)
-            if takesOrigin { requests[id]!.origin?.encode(into: &$0) }
+            requests[id]!.origin?.encode(into: &$0)
         }
     }
 }
@@ -332,7 +348,8 @@ private final class ControllerEnd: RPCConnectionDelegate {
     }
 
     func connectionDidOpen(_ connection: RPCConnection) {
-        lastError = nil
+        // This error follows the handshake, and would otherwise be logged at every attempt.
+        if lastError != ControllerLink.clusterTooOld { lastError = nil }
         link.endDidOpen(index, cluster: connection.peer?.cluster ?? 0)
         telemetryCursor = TelemetryOutbox.Cursor()
         sendTelemetry()

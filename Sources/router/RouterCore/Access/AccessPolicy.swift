@@ -24,8 +24,8 @@ struct AccessPolicy {
     }
 
     let state: SecurityState
-    /// The setting `auth.password`, and its text as release 0.1 parsed it. Empty if it is not set.
-    private let ownPasswords: [Bytes]
+    /// The setting `auth.password`; nil if it is not set.
+    private let ownPassword: Bytes?
     private let accounts: [String: Account]
     /// The time of each user's latest revocation, in milliseconds since 1970, by user name.
     private let revokedThrough: [String: UInt64]
@@ -35,11 +35,11 @@ struct AccessPolicy {
     private let implicitDefault = Account(free: User.defaultName)
 
     init(
-        _ state: SecurityState = SecurityState(), ownPasswords: [Bytes] = [],
+        _ state: SecurityState = SecurityState(), ownPassword: Bytes? = nil,
         formerAuthorities: [Bytes] = []
     ) {
         self.state = state
-        self.ownPasswords = ownPasswords
+        self.ownPassword = ownPassword
         self.formerAuthorities = formerAuthorities
         revokedThrough = Dictionary(
             state.revocations.filter { $0.identity.kind == .user }.map {
@@ -63,7 +63,7 @@ struct AccessPolicy {
 
     /// The account of a client that has presented no credentials; nil if clients must authenticate.
     var anonymousAccount: Account? {
-        hasDefaultUser || ownPasswords.isEmpty ? formerAnonymousAccount : nil
+        hasDefaultUser || ownPassword == nil ? formerAnonymousAccount : nil
     }
 
     /// The account of a client without credentials if `auth.password` is ignored, as it is for a client that connected
@@ -106,9 +106,9 @@ struct AccessPolicy {
             return name == User.defaultName && state.mode != .require
                 ? .accepted(account) : .unknownUser
         }
-        guard ownPasswords.isEmpty || hasDefaultUser else {
+        if let ownPassword, !hasDefaultUser {
             return name == User.defaultName
-                ? .password(.texts(ownPasswords), implicitDefault) : .unknownUser
+                ? .password(.text(ownPassword), implicitDefault) : .unknownUser
         }
         // Client libraries send a configured user name even where none is required.
         guard !hasDefaultUser, name == User.defaultName || !hasClients, let anonymousAccount else {

@@ -181,7 +181,7 @@ final class Authenticator {
         }
         let destination = pipeline.destination(slot, 0)
         let end: (Bytes?) -> Void = { [weak self] in
-            self?.endLogin(as: name, password, secret, match: $0, slot: slot, onSuccess)
+            self?.endLogin(as: name, secret, match: $0, slot: slot, onSuccess)
         }
         let verdict = router.host.checkPassword(
             password, secret, user: name, host: connection.address.host,
@@ -205,7 +205,7 @@ final class Authenticator {
     }
 
     private func endLogin(
-        as name: String, _ password: Bytes, _ secret: PasswordCheck.Secret, match: Bytes?,
+        as name: String, _ secret: PasswordCheck.Secret, match: Bytes?,
         slot: UInt32, _ onSuccess: (UInt32) -> Void
     ) {
         // TLS may have become mandatory during the check.
@@ -224,12 +224,6 @@ final class Authenticator {
         let login = router.access.login(as: account, matching: match)
         setAccount(account, .password(login))
         router.statistics.passwordLogins += 1
-        logFormerPassword(password, account)
         onSuccess(slot)
-    }
-
-    private func logFormerPassword(_ password: Bytes, _ account: Account) {
-        guard !account.isUser, password == router.settings.formerPassword else { return }
-        router.host.log(.formerPasswordUsed(connection.address))
     }
 }

@@ -26,8 +26,8 @@ public enum PasswordCheck {
     public enum Secret: Equatable, Sendable {
         /// The user's stored password hashes, in the format of `Password`.
         case verifiers([Bytes])
-        /// The plain texts that match the setting `auth.password`: its value, and its value as release 0.1 parsed it.
-        case texts([Bytes])
+        /// The value of the setting `auth.password`.
+        case text(Bytes)
         /// The user does not exist, or has no password. The check must take as long as any other.
         case none
     }

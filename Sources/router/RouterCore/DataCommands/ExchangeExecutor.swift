@@ -36,19 +36,18 @@ final class ExchangeExecutor {
     private let sender: OperationSender
     private let plans: PlanSender
     private let standalone: StandaloneProgram
-    private let databases: DatabaseCommands
 
     private var running: Exchange?
 
     init(
         _ connection: Connection, _ keyspace: Keyspace, _ pipeline: Pipeline,
         _ tableWaiter: TableWaiter, _ sender: OperationSender, _ plans: PlanSender,
-        _ standalone: StandaloneProgram, _ databases: DatabaseCommands
+        _ standalone: StandaloneProgram
     ) {
         router = pipeline.router
         (self.connection, self.keyspace, self.pipeline) = (connection, keyspace, pipeline)
         (self.tableWaiter, self.sender, self.plans) = (tableWaiter, sender, plans)
-        (self.standalone, self.databases) = (standalone, databases)
+        self.standalone = standalone
     }
 
     func reset() { running = nil }
@@ -59,7 +58,6 @@ final class ExchangeExecutor {
     {
         let target = request.database ?? keyspace.database
         if target != keyspace.database {
-            guard try databases.areAvailable(for: command) else { return }
             guard router.core.map.table(of: target) != nil else {
                 return tableWaiter.awaitDatabase(target, command)
             }

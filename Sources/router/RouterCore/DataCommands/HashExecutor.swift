@@ -142,7 +142,7 @@ final class HashExecutor {
     ) throws(DatabaseError) {
         guard let route = keyspace.keyRoute(command[1]) else {
             // Only a command that creates a hash creates its database, which can then no longer be declared sharded.
-            if id.traits.createsHash { return try tableWaiter.awaitStorage(ofHash: command) }
+            if id.traits.createsHash { return tableWaiter.awaitStorage(ofHash: command) }
             guard pipeline.isMapConfirmed else { return tableWaiter.confirmMap(command) }
             return try collector.replyMissing(command, id, count: fields().count)
         }

@@ -73,7 +73,7 @@ final class MultiKeyExecutor {
     /// Sends or defers a command on several keys. Returns false if the caller must send one operation per key.
     func execute(_ command: ParsedCommand, _ id: CommandID) throws(DatabaseError) -> Bool {
         guard id.traits.isMultiKey, command.count > 1 + id.definition.spec.keyStep,
-            !transaction.isPlanning, router.formatVersion >= .multiKeyOperations
+            !transaction.isPlanning
         else { return false }
         let isRead = id.traits.readsManyKeys
         let keys = command.keyPositions(id).map { stableHash(command[$0]) }
@@ -256,7 +256,6 @@ final class MultiKeyExecutor {
         // Within EXEC, a table that the map lacks makes the transaction start again.
         let flags: OperationFlags =
             transaction.isPlanning && command.count > 3
-                && router.formatVersion >= .multiKeyOperations
             ? .abortsOnError : []
         for (part, position) in command.keyPositions(id).enumerated() {
             sender.submit(

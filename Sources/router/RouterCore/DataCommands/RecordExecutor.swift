@@ -63,7 +63,7 @@ final class RecordExecutor {
             pipeline.replies[destination.slot].tally = RecordDetail.conflicts.rawValue
         }
         // A read from the leader or a quorum satisfies any bound, and transactions always go to the leader.
-        guard let bound = request.stalenessMax, router.knowsRequestLevels,
+        guard let bound = request.stalenessMax,
             !transaction.isPlanning, route.isRaftGroup
         else {
             return sender.submit(
@@ -79,12 +79,7 @@ final class RecordExecutor {
         throws(DatabaseError)
     {
         guard keyspace.database.hasTables else { throw .needsDatabaseZero }
-        var acks = options.acks
-        if acks != nil, !router.knowsRequestLevels {
-            guard acks != .all else { throw .needsFormatVersion4 }
-            // A majority also satisfies a request for the leader's acknowledgement.
-            acks = .majority
-        }
+        let acks = options.acks
         guard var route = keyspace.tableRoute(command, key: command[2]) else {
             return try writeWithoutTable(command[3], options, acks: acks, command, id)
         }
@@ -98,10 +93,9 @@ final class RecordExecutor {
             guard route.isRaftGroup else { throw .needsLeader("ACKS") }
             route.acks = acks
         }
-        let flags = try flags(for: options)
         let destination = try collector.open(command, id)
         if acks != nil { pipeline.replies[destination.slot].tally = RecordDetail.level.rawValue }
-        sender.submit(.put, flags, options.expected, route, command[2], command[3], destination)
+        sender.submit(.put, flags(for: options), options.expected, route, command[2], command[3], destination)
     }
 
     func delete(_ options: RecordWriteOptions, _ command: ParsedCommand, _ id: CommandID)
@@ -114,19 +108,15 @@ final class RecordExecutor {
         if let context = options.context {
             return try replace(context, with: nil, route, command, id)
         }
-        let flags = try flags(for: options).union(.wantsPrevious)
+        let flags = flags(for: options).union(.wantsPrevious)
         sender.submit(
             .delete, flags, options.expected, route, command[2], .noBytes,
             try collector.open(command, id))
     }
 
     /// Returns the flags by which a failed condition on a table's record aborts the transaction that is being planned.
-    private func flags(for options: RecordWriteOptions) throws(DatabaseError) -> OperationFlags {
-        guard transaction.isPlanning, options.expected != nil else { return [] }
-        guard router.formatVersion >= .multiKeyOperations else {
-            throw Self.transactionNeeds(.multiKeyOperations, for: "IF")
-        }
-        return .abortsOnError
+    private func flags(for options: RecordWriteOptions) -> OperationFlags {
+        transaction.isPlanning && options.expected != nil ? .abortsOnError : []
     }
 
     private static func transactionNeeds(_ version: FormatVersion, for feature: String)
@@ -167,7 +157,7 @@ final class RecordExecutor {
             throw .contextNotSupported
         }
         guard let route = keyspace.keyRoute(command[1]) else {
-            if value != nil { return try tableWaiter.awaitStorage(ofHash: command) }
+            if value != nil { return tableWaiter.awaitStorage(ofHash: command) }
             guard pipeline.isMapConfirmed else { return tableWaiter.confirmMap(command) }
             guard options.expected == nil else { throw .conditionFailed(found: .zero) }
             return try collector.replyMissing(command, id)

@@ -58,14 +58,14 @@ struct CommandDefinition: Sendable {
     /// `traits` matter only if `run` opens a reply slot under the command's ID.
     init(
         name: String, arity: Int, group: CommandGroup, access: CommandAccess, keyPosition: Int = 0,
-        lastKeyPosition: Int? = nil, needsLoggedUpdates: Bool = false, isBarrier: Bool = false,
+        lastKeyPosition: Int? = nil, isBarrier: Bool = false,
         isOpen: Bool = false, syntax: String = "", summary: String, afterMulti: AfterMulti = .queue,
         traits: CommandTraits = CommandTraits(),
         run: @escaping Handler
     ) {
         spec = CommandSpec(
             name: name, arity: arity, group: group, access: access, keyPosition: keyPosition,
-            lastKeyPosition: lastKeyPosition, needsLoggedUpdates: needsLoggedUpdates,
+            lastKeyPosition: lastKeyPosition,
             isBarrier: isBarrier, isOpen: isOpen, syntax: syntax, summary: summary)
         body = .session(run)
         self.traits = traits

@@ -77,10 +77,6 @@ final class CommandDispatcher {
         _ command: ParsedCommand, _ id: CommandID, runLocally: (CommandDefinition.Handler) -> Void
     ) {
         pipeline.recorder.admit()
-        connection.profile.tableProbe.observe(id)
-        guard !id.definition.spec.needsLoggedUpdates || router.hasPlainKeys else {
-            return tableWaiter.refuseAtVersion1(command)
-        }
         let isEvaluated = isEvaluated(command, id)
         if !isEvaluated, keyspace.isBarrier(command, id) {
             guard !transaction.isPlanning else { return replay.runAfterTransaction(command, id) }
@@ -124,7 +120,7 @@ final class CommandDispatcher {
     private func joins(_ command: ParsedCommand, _ id: CommandID) -> Bool {
         if transaction.isPlanning {
             guard let need = executors.existing.evaluator?.need else { return false }
-            if id.listsKeys { return router.formatVersion >= .keyspacePrograms }
+            if id.listsKeys { return true }
             if need != .required, id.traits.usesRecords, evaluation.isPlanned(command, id) {
                 return false
             }

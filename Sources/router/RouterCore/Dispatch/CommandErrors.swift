@@ -28,12 +28,6 @@ extension DatabaseError {
         .refused,
         "reply too large: more than \(ReplyLimits.recordsMax) records or"
             + " \(ReplyLimits.bytesMax >> 20) MiB: read page by page, with KV.LIST or HSCAN")
-    static let needsFormatVersion2 = DatabaseError(
-        .unavailable,
-        "string keys, counters, TTLs and transactions require cluster format version 2: see"
-            + " kvctl upgrade status")
-    static let needsFormatVersion4 = DatabaseError(
-        .unavailable, "this feature requires cluster format version 4: see kvctl upgrade status")
     static let invalidTableName = DatabaseError(
         .invalidRequest,
         "invalid table name: 1 to \(Limits.tableNameBytesMax) printable ASCII characters "
@@ -44,13 +38,6 @@ extension DatabaseError {
             .refused,
             "\(spec.name.uppercased()) is not allowed within a transaction: send it before"
                 + " MULTI or after EXEC")
-    }
-
-    static func needsFormatVersion7InTransaction(_ spec: CommandSpec) -> DatabaseError {
-        DatabaseError(
-            .refused,
-            "\(spec.name.uppercased()) is not allowed within a transaction below cluster format version 7:"
-                + " send it before MULTI or after EXEC, or see kvctl upgrade status")
     }
 
     static let keyspaceMissing = DatabaseError(
@@ -65,8 +52,8 @@ extension DatabaseError {
     static let transactionTooLarge = DatabaseError(
         .tooLarge,
         "transaction too large: at most \(Limits.atomicOperationsMax) requests and"
-            + " \(Limits.atomicBytesMax >> 20) MiB are allowed for watched keys, with tables, while the"
-            + " table _keys is split, or below cluster format version 7: \(sendLess)")
+            + " \(Limits.atomicBytesMax >> 20) MiB are allowed for watched keys, with tables, or while the"
+            + " table _keys is split: \(sendLess)")
 
     static let tooManyQueuedCommands = DatabaseError(
         .tooLarge,

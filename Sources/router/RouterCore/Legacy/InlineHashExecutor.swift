@@ -76,7 +76,7 @@ final class InlineHashExecutor {
         let destination = replay.open(command, id)
         if runsAlone { pipeline.replies[destination.slot].tally = RecordDetail.runsAlone.rawValue }
         var flags: OperationFlags = isQuorum ? .quorumRead : []
-        if transaction.isPlanning, router.formatVersion >= .multiKeyOperations {
+        if transaction.isPlanning {
             flags.insert(.abortsOnError)
         }
         var names = ByteWriter()

@@ -44,15 +44,13 @@ final class TableWaiter {
     }
 
     /// Defers a write to the hash in argument 1 while the map has neither a table of that name nor the selected
-    /// database, and has the database created. Format version 1 stores only tables, so there the hash is created as one.
-    func awaitStorage(ofHash command: ParsedCommand) throws(DatabaseError) {
-        // The router may have missed the creation of the table, or an upgrade.
+    /// database, and has the database created.
+    func awaitStorage(ofHash command: ParsedCommand) {
+        // The router may have missed the creation of the table.
         guard pipeline.isMapConfirmed || !keyspace.database.hasTables else {
             return confirmMap(command)
         }
-        guard !router.hasPlainKeys else { return awaitKeyspace(command) }
-        guard Limits.isValidTableName(command[1]) else { throw .invalidTableName }
-        awaitOwnTable(command)
+        awaitKeyspace(command)
     }
 
     /// Returns whether an earlier attempt to run the command, or its transaction, found that the key in argument 1 is a
@@ -171,13 +169,6 @@ final class TableWaiter {
     }
 
     // MARK: Confirming the map
-
-    func refuseAtVersion1(_ command: ParsedCommand) {
-        guard router.knowsFormatVersion || pipeline.isMapConfirmed else {
-            return confirmMap(command)
-        }
-        pipeline.reply(.needsFormatVersion2)
-    }
 
     /// Runs the command again once a controller has confirmed that the router's map is current.
     func confirmMap(_ command: ParsedCommand, deletesData: Bool = false) {

@@ -10,9 +10,6 @@ struct BlockedCommand {
     private enum Phase {
         /// The current or next request tries to run the command.
         case attempting
-        /// The current or next request is a `wait`, whose response the leader delays until a write or a timeout. Used
-        /// below the format version `registeredWaits`.
-        case waiting
         /// The current or next request is a `wait`, which registers the command at the leader.
         case registering
         /// The command is registered at the leader, and has no request in flight until it is woken.
@@ -50,36 +47,29 @@ struct BlockedCommand {
     mutating func didFindNothing(timeoutReply: Bytes, chargedSlot: UInt32) {
         self.timeoutReply = timeoutReply
         if self.chargedSlot == nil { self.chargedSlot = chargedSlot }
-        beginWait()
-    }
-
-    private mutating func beginWait() {
-        phase = router.formatVersion >= .registeredWaits ? .registering : .waiting
+        phase = .registering
     }
 
     /// Marks the command's next program if it is a retry. Unless an attempt to run the command is due, also turns it
-    /// into a `wait` request, which waits at the leader for a write. Precondition: the command has not timed out.
+    /// into a `wait` request, which registers the command at the leader. Precondition: the command has not timed out.
     func prepare(
         _ program: inout Program, key: Bytes, in database: DatabaseID, at location: ShardLocation
     ) {
         program.isRetry = timeoutReply != nil && router.formatVersion >= .markedRetries
         guard isWaiting else { return }
-        // A held wait must end before its request does.
-        let held = min(
+        let duration = min(
             deadline - router.now, Nanoseconds(router.core.tuning.requestDeadline.count / 2))
-        program.blocking = Program.Blocking(since: since, duration: held)
-        guard phase == .registering else { return }
+        program.blocking = Program.Blocking(since: since, duration: duration)
         program.registration = router.waits.number(
             for: client, key: key, in: database, at: location, deadline: deadline, router.core.map)
     }
 
-    /// Handles the leader's response to a `wait` request: the command waits again, sleeps, or is due for another
+    /// Handles the leader's response to a `wait` request: the command sleeps, or is due for another
     /// attempt. Throws if the leader has refused to register the command. Any other failure leads to an attempt, which
     /// reports the error if it persists.
     mutating func receive(_ response: OperationResponse) throws(DatabaseError) {
         let result = response.error == nil ? try? ProgramResult(response.payload) : nil
         switch result?.ending {
-        case .blocked where phase == .waiting: beginWait()
         case .blocked:
             guard let node = router.answering?.node else { return }
             phase = .asleep

@@ -94,7 +94,7 @@ struct DividedCommand {
         default: return nil
         }
         // Check all sizes before the first part is written.
-        try list.checkSizes(allowsLarge: router.formatVersion >= .largeFields)
+        try list.checkSizes()
         kind = .fields(list, id.definition.reply, isRead: !id.spec.isWrite)
     }
 

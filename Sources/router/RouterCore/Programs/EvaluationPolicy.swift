@@ -44,7 +44,7 @@ final class EvaluationPolicy {
 
     /// Whether every command on a hash that is not a table runs as a program. Otherwise `InlineHashExecutor` runs some.
     var evaluatesAllHashes: Bool {
-        router.formatVersion >= .hashPrograms && transaction.programOverflow == nil
+        transaction.programOverflow == nil
     }
 
     /// Whether the selected database exists, and commands on the fields of its hashes run as programs.
@@ -66,7 +66,7 @@ final class EvaluationPolicy {
 
     /// Whether large hashes of the selected database are stored in pages, rather than in a single record.
     var hasPages: Bool {
-        router.formatVersion >= .programs && router.core.map.table(of: keyspace.database) != nil
+        router.core.map.table(of: keyspace.database) != nil
             && largeHashes(in: keyspace.database) != .inline
     }
 
@@ -103,7 +103,7 @@ final class EvaluationPolicy {
         guard id.traits.operationClass == .put, !command.count.isMultiple(of: 2),
             keyCount > Limits.atomicOperationsMax
                 || command.byteCount + 64 * keyCount > Limits.atomicBytesMax,
-            !transaction.isPlanning, router.formatVersion >= .largeCommits,
+            !transaction.isPlanning,
             router.core.map.table(of: keyspace.database) != nil
         else { return false }
         guard keyspace.isSharded else {
@@ -125,7 +125,7 @@ final class EvaluationPolicy {
         CommandReader.read(commands) { command in
             guard need != .required, let id = CommandTable.find(command) else { return }
             if isRequired(id) || id.isPublish || id.traits.handler == .exchange
-                || id.listsKeys && router.formatVersion >= .keyspacePrograms
+                || id.listsKeys
             {
                 need = .required
             } else if allowsHashes, id.traits.usesRecords, !isPlanned(command, id) {
@@ -135,8 +135,7 @@ final class EvaluationPolicy {
             }
         }
         guard need == nil, usesKeys, transaction.exceedsPlan else { return need }
-        return router.formatVersion >= .longPrograms
-            && router.core.map.isUndivided(keyspace.database)
+        return router.core.map.isUndivided(keyspace.database)
             ? .size : nil
     }
 

@@ -49,13 +49,13 @@ struct FieldList {
         return true
     }
 
-    /// Throws if a field, or a field together with its value, exceeds the size limits of a paged hash. `allowsLarge`
-    /// selects the higher limit of format version 7. Checks nothing if the command has no values.
-    func checkSizes(allowsLarge: Bool) throws(DatabaseError) {
+    /// Throws if a field, or a field together with its value, exceeds the size limits of a paged hash. Checks
+    /// nothing if the command has no values.
+    func checkSizes() throws(DatabaseError) {
         guard stride == 2 else { return }
         for index in Swift.stride(from: unsent.startIndex, to: unsent.endIndex, by: 2) {
             try CollectionLimits.check(
-                field: unsent[index].count, value: unsent[index + 1].count, allowsLarge: allowsLarge
+                field: unsent[index].count, value: unsent[index + 1].count, allowsLarge: true
             )
         }
     }

@@ -20,19 +20,13 @@ struct ProgramBatch {
     private(set) var needsRules = false
     private(set) var needsAllReplicas = false
 
-    private let allowsPieces: Bool
-
     /// Creates an empty batch for a transaction.
-    init(allowsPieces: Bool) { self.allowsPieces = allowsPieces }
+    init() {}
 
     /// Creates a batch of the first command of `queue`, and of the following commands as long as they fit and `mayJoin`
     /// accepts them. A command with `ACKS ALL` gets a batch of its own, since a missing replica fails its whole
     /// program.
-    init(
-        pipeline queue: ArraySlice<QueuedCommand>, allowsPieces: Bool,
-        mayJoin: (QueuedCommand) -> Bool
-    ) {
-        self.allowsPieces = allowsPieces
+    init(pipeline queue: ArraySlice<QueuedCommand>, mayJoin: (QueuedCommand) -> Bool) {
         for command in queue {
             guard
                 count == 0
@@ -58,7 +52,7 @@ struct ProgramBatch {
     mutating func append(_ command: QueuedCommand) {
         guard byteCount <= Limits.programBytesMax else { return }
         if let script = command.script { scripts.insert(script) }
-        if allowsPieces, !pieces.isEmpty || byteCount + command.byteCount > Limits.programBytesMax {
+        if !pieces.isEmpty || byteCount + command.byteCount > Limits.programBytesMax {
             pieces.append(exchange(&commands, with: []))
             var encoded: Bytes = []
             command.encode(into: &encoded)

@@ -24,7 +24,7 @@ extension CommandTable {
             ) { session, command in
                 let (router, connection) = (session.router, session.connection)
                 // In Redis, no script runs beside a transaction.
-                guard router.formatVersion >= .longPrograms, !session.transaction.isPlanning else {
+                guard !session.transaction.isPlanning else {
                     return session.pipeline.reply { $0.write(.notBusy) }
                 }
                 let slot = session.pipeline.openSlot(CommandTable.find(command)!)

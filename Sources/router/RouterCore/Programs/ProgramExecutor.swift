@@ -11,11 +11,6 @@ import ShardCore
 /// While commands are queued, the only other commands that the connection runs are commands on tables. That keeps the
 /// commands on each key in order through any retry.
 final class ProgramExecutor {
-    static let needsFormatVersion6 = DatabaseError(
-        .refused,
-        "lists, sets, sorted sets, streams and scripts require cluster format version 6: see"
-            + " kvctl upgrade status")
-
     private let router: Router
     private let keyspace: Keyspace
     private let transaction: ClientTransaction
@@ -103,12 +98,6 @@ final class ProgramExecutor {
 
     func execute(_ command: ParsedCommand, _ id: CommandID) throws(DatabaseError) {
         if id.isPublish { return evaluator.publish(command, id) }
-        guard router.formatVersion >= .programs else {
-            guard router.knowsFormatVersion || pipeline.isMapConfirmed else {
-                return tableWaiter.confirmMap(command)
-            }
-            throw Self.needsFormatVersion6
-        }
         guard let database = router.core.map.table(of: keyspace.database) else {
             guard isEmpty || evaluator.isPlanning else {
                 return pipeline.postpone(command, .waitingForEarlier)
@@ -134,8 +123,7 @@ final class ProgramExecutor {
         }
         guard
             queued.byteCount <= Limits.programBytesMax
-                || programSender.allowsPieces && (timeout == nil || evaluator.isPlanning)
-                || !evaluator.isPlanning && lanes.main.mayDivide(id)
+                || timeout == nil || evaluator.isPlanning
         else {
             throw ProgramSender.tooLarge
         }

@@ -116,7 +116,7 @@ final class ProgramLane {
             } else if divided != nil {
                 sendPart(destination)
             } else if queue.first!.byteCount > Limits.programBytesMax,
-                !programSender.allowsPieces || mayDivide(pipeline.commandID(slot))
+                mayDivide(pipeline.commandID(slot))
             {
                 divideFirst(after: ProgramSender.tooLarge)
             } else {
@@ -131,7 +131,7 @@ final class ProgramLane {
 
     private func sendProgram(_ destination: Destination) {
         var route = programSender.route(of: queue.first!.key)
-        let batch = ProgramBatch(pipeline: queue, allowsPieces: programSender.allowsPieces) {
+        let batch = ProgramBatch(pipeline: queue) {
             $0.denial == nil && !isAbandoned($0.slot)
                 && programSender.route(of: $0.key)?.location.shard == route?.location.shard
         }
@@ -388,8 +388,7 @@ final class ProgramLane {
     func reauthorize() {
         for index in queue.indices
         where queue[index].lookup == nil {
-            var encoded: Bytes = []
-            queue[index].encode(into: &encoded)
+            let encoded = queue[index].encoded
             CommandReader.read(encoded) {
                 let denial = connection.currentDenial(of: $0)
                 queue[index].denial = denial

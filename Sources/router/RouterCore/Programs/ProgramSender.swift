@@ -21,8 +21,7 @@ final class ProgramSender {
     static let tooLarge = DatabaseError(
         .tooLarge,
         "command too large: at most \(Limits.programBytesMax >> 20) MiB are allowed for a blocking"
-            + " command, for the scripts and watched keys of a transaction, or below cluster format"
-            + " version 7")
+            + " command, and for the scripts and watched keys of a transaction")
     static let usesTable = DatabaseError(
         .wrongKind,
         "a key is a table, which collection commands, scripts and transactions with them cannot"
@@ -58,10 +57,6 @@ final class ProgramSender {
 
     var keepsHashesInline: Bool { evaluation.keepsHashesInline }
 
-    /// Whether the cluster's format version allows a program whose commands exceed one frame, and which the leader
-    /// therefore fetches in pieces.
-    var allowsPieces: Bool { router.formatVersion >= .largeCommits }
-
     /// Returns the route of a key. Commands without a key go to the shard that stores the scripts.
     func route(of key: Bytes?) -> ClusterMap.Route? {
         (key ?? ReservedKey.script([])).withUnsafeBytes { keyspace.keyRoute($0) }
@@ -87,7 +82,7 @@ final class ProgramSender {
             database == nil && keepsHashesInline
             ? .inline : evaluation.largeHashes(in: database ?? keyspace.database)
         program.droppedTable = droppedTable
-        if router.formatVersion >= .fairShares { program.user = connection.userName }
+        program.user = connection.userName
         let encoded = program.encodeForQuotas()
         guard encoded.bytes.count <= Limits.programBytesMax + ProgramBatch.pipelineBytesMax else {
             throw Self.tooLarge

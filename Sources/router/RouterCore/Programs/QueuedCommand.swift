@@ -34,9 +34,6 @@ struct QueuedCommand {
     private(set) var encoded: Bytes = []
     /// The script that the program must carry, because `encoded` calls it by its digest.
     private(set) var script: ProgramScripts.Script?
-    /// Below `FormatVersion.sharedScripts`, for EVALSHA, which is sent as EVAL: the encoded array header and command
-    /// name, and the script's source.
-    private var inlined: (head: Bytes, source: Bytes)?
 
     init(_ command: ParsedCommand, _ id: CommandID) {
         let spec = id.definition.spec
@@ -71,10 +68,8 @@ struct QueuedCommand {
 
     var subject: SlowLog.Subject { SlowLog.Subject(key: key, scriptDigest: scriptDigest) }
 
-    /// The approximate size of the encoded command in a program, in bytes, not counting `script`.
-    var byteCount: Int {
-        encoded.count + (inlined.map { $0.head.count + $0.source.count + 16 } ?? 0)
-    }
+    /// The size of the encoded command, in bytes, not counting `script`.
+    var byteCount: Int { encoded.count }
 
     /// The number of bytes by which the encoded command would grow if it had the source of `script` in place of its
     /// digest; 0 without a script.
@@ -90,9 +85,8 @@ struct QueuedCommand {
     var mayPublish: Bool {
         guard isWritingScript else { return false }
         let name = Bytes("publish".utf8)
-        var (whole, isNamed) = (Bytes(), false)
-        encode(into: &whole)
-        CommandReader.read(whole) { command in
+        var isNamed = false
+        CommandReader.read(encoded) { command in
             let source = script?.source ?? command.bytes(1)
             isNamed =
                 source.indices.dropLast(name.count - 1).contains { start in
@@ -141,23 +135,7 @@ struct QueuedCommand {
         }
     }
 
-    /// Turns EVALSHA into EVAL.
-    mutating func inlineScript(_ source: Bytes, in command: ParsedCommand) {
-        var head: Bytes = []
-        CommandEncoder.appendHeader(command.count, to: &head)
-        CommandEncoder.append(argument: Bytes((isWrite ? "EVAL" : "EVAL_RO").utf8), to: &head)
-        inlined = (head, source)
-        encoded.removeAll(keepingCapacity: true)
-        for position in 2..<command.count {
-            CommandEncoder.append(argument: command[position], to: &encoded)
-        }
-    }
-
     func encode(into bytes: inout Bytes) {
-        if let inlined {
-            bytes += inlined.head
-            CommandEncoder.append(argument: inlined.source, to: &bytes)
-        }
         // An empty array takes the memory over, which saves the copy of a large command.
         if bytes.isEmpty, encoded.count > Limits.valueBytesMax {
             bytes = encoded
@@ -167,5 +145,5 @@ struct QueuedCommand {
     }
 
     /// Frees the command's encoding and script. Call this once a batch that is kept for retries has a copy of them.
-    mutating func dropEncoding() { (encoded, inlined, script) = ([], nil, nil) }
+    mutating func dropEncoding() { (encoded, script) = ([], nil) }
 }

@@ -57,18 +57,14 @@ final class ScriptResolver {
         case .script:
             _ = try ScriptCommands.keys(of: command)
             let script = remember(command[1])
-            if sharesScripts { queued.share(script, in: command) }
+            queued.share(script, in: command)
             queued.scriptDigest = script.digest
             return true
         case .scriptByDigest:
             _ = try ScriptCommands.keys(of: command)
             guard let source = source(for: command, enqueue) else { return false }
             let digest = ScriptCommands.digest(command[1])!
-            if sharesScripts {
-                queued.share(ProgramScripts.Script(digest: digest, source: source), in: command)
-            } else {
-                queued.inlineScript(source, in: command)
-            }
+            queued.share(ProgramScripts.Script(digest: digest, source: source), in: command)
             queued.scriptDigest = digest
             return true
         case .scriptLoad:
@@ -99,8 +95,6 @@ final class ScriptResolver {
             } != nil
         }
     }
-
-    private var sharesScripts: Bool { router.formatVersion >= .sharedScripts }
 
     private func remember(_ source: UnsafeRawBufferPointer) -> ProgramScripts.Script {
         let digest = ScriptCommands.text(ofDigest: router.host.sha1(source))

@@ -14,10 +14,8 @@ final class HubLink {
 
     private unowned let router: Router
     private let memberID: MemberID
-    /// The state of the hub protocol of format version 7 and later; nil until the router first uses pub/sub at that
-    /// version. While it is nil, `legacy` runs the older protocol.
+    /// The state of the hub protocol; nil until the router first uses pub/sub.
     private var member: HubMember?
-    private var legacy = TermBoundSession()
 
     private var queue = HubQueue()
     private var inFlight: [HubCall] = []
@@ -44,13 +42,13 @@ final class HubLink {
         guard rejected.isEmpty, !mustLeave else { return now }
         guard isInUse else { return .distantFuture }
         let hasWork = !queue.isEmpty
-        let wake = member?.nextWake(hasWork: hasWork) ?? legacy.nextWake(hasWork: hasWork, now: now)
+        let wake = member?.nextWake(hasWork: hasWork) ?? now
         return min(
             max(wake, now), queue.nextDeadline,
             hasWork && createAt > now ? createAt : .distantFuture)
     }
 
-    private var isInUse: Bool { member != nil || legacy.node != nil || hasCalls }
+    private var isInUse: Bool { member != nil || hasCalls }
     private var hasCalls: Bool { !(queue.isEmpty && rejected.isEmpty && inFlight.isEmpty) }
 
     /// Whether the router is shutting down, has no clients or hub requests left, and has yet to give up its lease at
@@ -72,7 +70,7 @@ final class HubLink {
         completion: @escaping (HubResult) -> Void
     ) {
         let call = HubCall(
-            request, of: pipeline, user: router.formatVersion >= .hubHandovers ? user : nil,
+            request, of: pipeline, user: user,
             isCommitted: isCommitted, now: now, timeout: requestDeadline, completion: completion)
         do throws(DatabaseError) {
             try request.checkSizes()
@@ -113,7 +111,7 @@ final class HubLink {
 
     /// Ends the client's subscriptions at the hub, before any later request of this router.
     func depart(_ client: UInt32) {
-        if member != nil { member!.depart(client) } else { legacy.depart(client) }
+        member?.depart(client)
     }
 
     // MARK: The end of the turn
@@ -121,22 +119,8 @@ final class HubLink {
     /// Switches to the hub that the cluster map names, and fails the calls that were rejected or have timed out.
     func settle() {
         guard isInUse else { return }
-        var effects: [HubMember.Effect] = []
-        if member == nil {
-            legacy.advance(to: target, isOpen: { router.core.isOpen($0) }, now: now, into: &effects)
-            perform(exchange(&effects, with: []))
-            if router.formatVersion >= .hubHandovers, !legacy.hasFlight { becomeMember() }
-        }
-        let reachable = target.flatMap { router.core.isOpen($0.node) ? $0 : nil }
-        member?.timeout = requestDeadline
-        member?.advance(to: reachable, now: now, into: &effects)
-        perform(effects)
+        followHub()
         for (call, error) in exchange(&rejected, with: []) { call.completion(.failure(error)) }
-        if router.knowsFormatVersion, router.formatVersion < .pubSub {
-            for call in queue.takeExpired(at: .distantFuture) {
-                call.completion(.failure(Self.needsFormatVersion6))
-            }
-        }
         guard queue.nextDeadline <= now else { return }
         for call in dequeued(queue.takeExpired(at: now)) {
             timeout = (call.submitted, now)
@@ -153,17 +137,12 @@ final class HubLink {
     /// `_keys` if requests are waiting and the table does not exist. Leaves the hub if the router has finished shutting
     /// down.
     func flush() {
-        guard isInUse, router.formatVersion >= .pubSub else { return }
-        let location = keys?.index.locate(.noBytes)
-        if location == nil, !queue.isEmpty { createTable() }
+        guard isInUse else { return }
+        // The first request may have been submitted since `settle`.
+        if member == nil { followHub() }
+        if keys == nil, !queue.isEmpty { createTable() }
         var effects: [HubMember.Effect] = []
-        if member == nil {
-            let isOpen = legacy.node.map { router.core.isOpen($0) } ?? false
-            legacy.flush(
-                to: isOpen ? location.map { ($0.group, $0.shard, $0.epoch) } : nil,
-                deadline: now + requestDeadline, now: now, takeRequests: takeRequests,
-                into: &effects)
-        } else if mustLeave {
+        if mustLeave {
             member.take()!.leave(into: &effects)
         } else {
             member!.flush(
@@ -174,23 +153,21 @@ final class HubLink {
         perform(effects)
     }
 
-    private func becomeMember() {
-        let hub = legacy.node.flatMap { router.core.isOpen($0) ? $0 : nil }
-        member = HubMember(id: memberID, timeout: requestDeadline, legacyHub: hub, now: now)
-        legacy = TermBoundSession()
-    }
-
-    private func takeRequests(withPublications: Bool) -> [HubRequest] {
-        guard !queue.isEmpty else { return [] }
-        inFlight = dequeued(queue.takeBatch(withPublications: withPublications))
-        return inFlight.map(\.request)
+    private func followHub() {
+        if member == nil { member = HubMember(id: memberID, timeout: requestDeadline, now: now) }
+        var effects: [HubMember.Effect] = []
+        let reachable = target.flatMap { router.core.isOpen($0.node) ? $0 : nil }
+        member!.timeout = requestDeadline
+        member!.advance(to: reachable, now: now, into: &effects)
+        perform(effects)
     }
 
     private func takeWork() -> HubMember.Work? {
-        let requests = takeRequests(withPublications: true)
-        guard !requests.isEmpty else { return nil }
+        guard !queue.isEmpty else { return nil }
+        inFlight = dequeued(queue.takeBatch())
+        guard !inFlight.isEmpty else { return nil }
         return HubMember.Work(
-            requests, hasCommittedMessages: inFlight.contains(where: \.isCommitted))
+            inFlight.map(\.request), hasCommittedMessages: inFlight.contains(where: \.isCommitted))
     }
 
     // MARK: Finding the hub
@@ -208,7 +185,7 @@ final class HubLink {
     }
 
     private func createTable() {
-        guard router.knowsFormatVersion, !isCreatingTable, createAt <= now else { return }
+        guard router.hasMap, !isCreatingTable, createAt <= now else { return }
         isCreatingTable = true
         router.ensureTable(DatabaseID.zero.encodedTableName, isHash: false) { [unowned self] _ in
             isCreatingTable = false
@@ -221,11 +198,7 @@ final class HubLink {
 
     func receive(_ event: HubEvent, from node: NodeID) throws(DatabaseError) {
         var effects: [HubMember.Effect] = []
-        if member != nil {
-            try member!.receive(event, from: node, now: now, into: &effects)
-        } else {
-            try legacy.receive(event, from: node, now: now, into: &effects)
-        }
+        try member?.receive(event, from: node, now: now, into: &effects)
         perform(effects)
     }
 
@@ -233,11 +206,7 @@ final class HubLink {
     /// node has responded to all that it executed, so an unanswered batch can be resent.
     func nodeDidClose(_ node: NodeID, hasFinished: Bool = false) {
         var effects: [HubMember.Effect] = []
-        if member != nil {
-            member!.nodeDidClose(node, hasFinished: hasFinished, now: now, into: &effects)
-        } else {
-            legacy.nodeDidClose(node, hasFinished: hasFinished, now: now, into: &effects)
-        }
+        member?.nodeDidClose(node, hasFinished: hasFinished, now: now, into: &effects)
         perform(effects)
     }
 
@@ -259,11 +228,10 @@ final class HubLink {
     }
 
     private func complete(with results: [HubResult]) {
-        let (calls, isOrphaned) = (exchange(&inFlight, with: []), legacy.isOrphaned)
+        let calls = exchange(&inFlight, with: [])
         if !results.isEmpty { timeout = nil }
-        func isUndone(_ call: HubCall) -> Bool { isOrphaned && call.changesSubscriptions }
-        queue.putBack(calls[..<results.count].filter(isUndone) + calls[results.count...])
-        for (call, result) in zip(calls, results) where !isUndone(call) { call.completion(result) }
+        queue.putBack(Array(calls[results.count...]))
+        for (call, result) in zip(calls, results) { call.completion(result) }
     }
 
     /// Gives up the batch in flight, whose outcome is unknown. Its publications may have been delivered, so they fail
@@ -277,14 +245,11 @@ final class HubLink {
 
     // MARK: Errors
 
-    private static func queueFull(for user: String?) -> DatabaseError {
+    private static func queueFull(for user: String) -> DatabaseError {
         let limit = "\(HubQueue.weightMax >> 20) MiB of requests"
         return DatabaseError(
             .overloaded,
-            user.map {
-                "user '\($0)' has used its share of the \(limit) that may wait for the pub/sub hub; try again"
-            }
-                ?? "more than \(limit) are waiting for the pub/sub hub; try again")
+            "user '\(user)' has used its share of the \(limit) that may wait for the pub/sub hub; try again")
     }
 
     private static let timedOut = DatabaseError(
@@ -293,6 +258,4 @@ final class HubLink {
     )
     private static let unconfirmed = DatabaseError(
         .unknownOutcome, "the pub/sub hub did not respond; the message may have been delivered")
-    private static let needsFormatVersion6 = DatabaseError(
-        .unavailable, "pub/sub requires cluster format version 6: see kvctl upgrade status")
 }

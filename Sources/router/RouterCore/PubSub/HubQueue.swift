@@ -8,9 +8,8 @@ final class HubCall {
     private static let overheadBytes = 512
 
     let request: HubRequest
-    /// The user whose share of `HubQueue` the request counts against. Nil below format version 7, where all users count
-    /// as one.
-    let user: String?
+    /// The user whose share of `HubQueue` the request counts against.
+    let user: String
     /// Whether the request publishes a message from a script or transaction that has committed, or reports the loss of
     /// one.
     let isCommitted: Bool
@@ -24,7 +23,7 @@ final class HubCall {
     private weak var pipeline: Pipeline?
 
     init(
-        _ request: HubRequest, of pipeline: Pipeline?, user: String?, isCommitted: Bool,
+        _ request: HubRequest, of pipeline: Pipeline?, user: String, isCommitted: Bool,
         now: Instant, timeout: Nanoseconds,
         completion: @escaping (HubResult) -> Void
     ) {
@@ -36,13 +35,6 @@ final class HubCall {
     }
 
     var isPublication: Bool { request.isPublication }
-
-    var changesSubscriptions: Bool {
-        switch request {
-        case .subscribe, .unsubscribe: true
-        case .publish, .reportLoss, .listNames, .countSubscribers, .countPatterns: false
-        }
-    }
 
     /// Whether the call must be dropped because its client has left. A message is published all the same.
     var isObsolete: Bool { !isPublication && (pipeline?.isClosed ?? true) }
@@ -61,13 +53,13 @@ struct HubQueue {
     private static let batchWeightMax = 2 << 20
 
     /// The queued calls of each user that has any. The first user's calls start the next batch.
-    private var lanes: [(user: String?, calls: UserCalls)] = []
+    private var lanes: [(user: String, calls: UserCalls)] = []
 
     var isEmpty: Bool { lanes.isEmpty }
     var nextDeadline: Instant { lanes.reduce(.distantFuture) { min($0, $1.calls.nextDeadline) } }
 
     private var shares: FairShares<String> {
-        lanes.reduce(into: FairShares()) { $0.add($1.calls.weight, to: $1.user ?? "") }
+        lanes.reduce(into: FairShares()) { $0.add($1.calls.weight, to: $1.user) }
     }
 
     /// Queues a call. Returns false, without queuing it, if the queue is full and the call's user has used up their
@@ -76,7 +68,7 @@ struct HubQueue {
         // The shares are collected only for a full queue.
         guard
             lanes.reduce(call.weight, { $0 + $1.calls.weight }) <= Self.weightMax
-                || shares.admits(call.weight, for: call.user ?? "", limit: Self.weightMax)
+                || shares.admits(call.weight, for: call.user, limit: Self.weightMax)
         else { return false }
         appendBeyondLimit(call)
         return true
@@ -100,15 +92,15 @@ struct HubQueue {
         }
     }
 
-    /// Removes and returns the next batch of calls, with publications only if `withPublications`. Users take turns at
+    /// Removes and returns the next batch of calls. Users take turns at
     /// coming first, since the hub may execute only the start of a batch.
-    mutating func takeBatch(withPublications: Bool) -> [HubCall] {
+    mutating func takeBatch() -> [HubCall] {
         guard !lanes.isEmpty else { return [] }
         let share = max(1, Self.batchWeight / lanes.count)
         var (batch, weight) = ([HubCall](), 0)
         for index in lanes.indices where weight < Self.batchWeightMax {
             let calls = lanes[index].calls.takeBatch(
-                weight: share, withPublications: withPublications)
+                weight: share)
             weight += calls.reduce(0) { $0 + $1.weight }
             batch += calls
         }
@@ -126,7 +118,7 @@ struct HubQueue {
 
     /// Returns the index of the user's entry in `lanes`, adding an entry if there is none. A new entry comes first,
     /// ahead of the users that have a backlog.
-    private mutating func lane(of user: String?) -> Int {
+    private mutating func lane(of user: String) -> Int {
         if let index = lanes.firstIndex(where: { $0.user == user }) { return index }
         lanes.insert((user, UserCalls()), at: 0)
         return 0
@@ -162,7 +154,7 @@ private struct UserCalls {
 
     /// Removes and returns the next batch, and drops obsolete calls. The batch is ordered by deadline, so that neither
     /// publications nor other requests starve if the hub executes only the start of each batch.
-    mutating func takeBatch(weight batchWeight: Int, withPublications: Bool) -> [HubCall] {
+    mutating func takeBatch(weight batchWeight: Int) -> [HubCall] {
         func count(_ calls: [HubCall]) -> Int {
             var (count, weight) = (0, 0)
             while count < calls.count, weight < batchWeight {
@@ -173,7 +165,7 @@ private struct UserCalls {
         }
         for call in others where call.isObsolete { weight -= call.weight }
         others.removeAll(where: \.isObsolete)
-        return take(publications: withPublications ? count(publications) : 0, others: count(others))
+        return take(publications: count(publications), others: count(others))
     }
 
     mutating func takeExpired(at time: Instant) -> [HubCall] {

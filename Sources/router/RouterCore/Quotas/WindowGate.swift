@@ -33,7 +33,7 @@ final class WindowGate {
     func run(_ command: ParsedCommand, isBlocked: (UInt32) -> Bool, _ execute: () -> Void) -> Bool {
         releaseAnswered()
         let windows =
-            router.formatVersion >= .fairShares && mayBeProgram(command)
+            mayBeProgram(command)
             ? router.quotas.windows(
                 user: pipeline.connection.user, table: keyspace.database.tableName) : []
         if let full = windows.first(where: mustWait) {

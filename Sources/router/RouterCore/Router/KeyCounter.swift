@@ -56,10 +56,8 @@ final class KeyCounter {
     }
 
     /// Starts counting the keys of each database that has a table, is not being counted, and whose pause since its last
-    /// count is over. Does nothing below format version 6.
+    /// count is over.
     func refresh() {
-        // Below format version 6, a count reads every record.
-        guard router.formatVersion >= .incrementalCounts else { return }
         for index in databases.indices
         where databases[index].running == nil && table(of: databases[index].id) != nil
             && databases[index].pausedUntil <= router.now + Self.idleCreditMax

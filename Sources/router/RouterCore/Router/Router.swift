@@ -29,8 +29,8 @@ public final class Router {
     /// The time of the current event.
     @exclusivity(unchecked) public private(set) var now: Instant
     public let startTime: Instant
-    /// The cluster's format version.
-    @exclusivity(unchecked) public private(set) var formatVersion = FormatVersion.first
+    /// The cluster's format version, or `.lowest` until a controller has announced it.
+    @exclusivity(unchecked) public private(set) var formatVersion = FormatVersion.lowest
     @exclusivity(unchecked) public var shutdown = Shutdown.none
 
     public let clients = ClientRegistry()
@@ -105,7 +105,7 @@ public final class Router {
         now = host.now
         startTime = now
         memory = RouterMemory(bytesMax: settings.budgetBytes)
-        access = AccessPolicy(security, ownPasswords: settings.ownPasswords)
+        access = AccessPolicy(security, ownPassword: settings.password)
         core = RequestRouter(tuning: settings.tuning)
         core.tuning.slowAfter = settings.slowRequest
         core.setZone(settings.zone)
@@ -115,6 +115,8 @@ public final class Router {
         name = max(1, generator.next())
         cursors = CursorTable(seed: generator.next())
         memory.router = self
+        core.numberWrites(as: name)
+        tagUsers()
     }
 
     /// Updates `now` from the host's clock. Call this once per event.
@@ -139,7 +141,7 @@ public final class Router {
 
     private func renewAccess(_ state: SecurityState, _ formerAuthorities: [Bytes]) {
         access = AccessPolicy(
-            state, ownPasswords: settings.ownPasswords, formerAuthorities: formerAuthorities)
+            state, ownPassword: settings.password, formerAuthorities: formerAuthorities)
         tagUsers()
         var accountCache: [Bytes: Account?] = [:]
         for session in clients.all {
@@ -148,9 +150,7 @@ public final class Router {
     }
 
     private func tagUsers() {
-        if formatVersion >= .fairShares {
-            core.tagUsers(access.state.users.map { UserKey($0.name) })
-        }
+        core.tagUsers(access.state.users.map { UserKey($0.name) })
     }
 
     var requiresTLS: Bool { settings.takesOnlyTLS || access.state.mode == .require }
@@ -159,24 +159,9 @@ public final class Router {
     /// version.
     public func raiseFormatVersion(to announced: FormatVersion) {
         formatVersion = max(formatVersion, announced)
-        if formatVersion >= .loggedUpdates { core.numberWrites(as: name) }
-        if core.userTags.isEmpty { tagUsers() }
     }
 
-    /// Whether the cluster's format version supports plain Redis keys, TTLs and transactions.
-    var hasPlainKeys: Bool { formatVersion >= .loggedUpdates }
-    /// Whether the router has learned the cluster's format version, so that `formatVersion` is more than a default.
-    /// True once it has a map, since a controller sends the version before the first map.
-    var knowsFormatVersion: Bool { core.map.revision != .none }
-
-    /// Whether the cluster's format version supports stale reads, and writes that choose their own acknowledgement
-    /// level.
-    var knowsRequestLevels: Bool { formatVersion >= .consistencyLevels }
-
-    /// The maximum size in bytes of an encoded list request. At format version 1, it is the limit on a value.
-    var listRequestBytesMax: Int {
-        formatVersion < .loggedUpdates ? Limits.valueBytesMax : Limits.listRequestBytesMax
-    }
+    var hasMap: Bool { core.map.revision != .none }
 
     // MARK: Clients
 
@@ -602,12 +587,8 @@ public final class Router {
         if usage.count >= UsageKey.countMax { flushUsage() }
     }
 
-    /// Returns and resets the traffic statistics of each database that is not sharded. Returns an empty list below the
-    /// format version at which controllers accept these reports.
-    public func takeShardingReports() -> [ShardingReport] {
-        let reports = sharding.takeReports(core.map)
-        return formatVersion >= .shardingVerdicts ? reports : []
-    }
+    /// Returns and resets the traffic statistics of each database that is not sharded.
+    public func takeShardingReports() -> [ShardingReport] { sharding.takeReports(core.map) }
 
     /// Passes all usage so far to the host.
     public func reportUsage() {

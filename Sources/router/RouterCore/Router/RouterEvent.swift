@@ -8,7 +8,6 @@ public enum RouterEvent {
     case refused(
         why: String, user: String, SocketAddress, site: (file: StaticString, line: UInt))
     case credentialsWithdrawn(user: String, SocketAddress)
-    case formerPasswordUsed(SocketAddress)
     case httpRequest(SocketAddress)
     case inputBudgetExceeded(DatabaseError, user: String, SocketAddress, bytes: Int)
     /// The router is at its connection limit, and has refused or closed a connection whose user already has their share

@@ -47,7 +47,7 @@ public protocol RouterHost: AnyObject {
     var controllersSilentSince: Instant? { get }
     func refreshMap()
     func reportUnreachable(_ node: NodeID)
-    /// Tells the active controller, if any, which shards transactions use together. Called only from format version 7.
+    /// Tells the active controller, if any, which shards transactions use together.
     func report(_ links: [TransactionLink])
 
     // MARK: Clients

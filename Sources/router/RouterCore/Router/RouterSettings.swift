@@ -17,9 +17,6 @@ public struct RouterSettings: Sendable {
     /// Whether slow requests are recorded without their keys.
     public var redactsKeys = false
     public var password: Bytes?
-    /// The password as release 0.1 parsed it, with quotes or a comment, which clients may still send. Nil if it
-    /// is the same.
-    public var formerPassword: Bytes?
     /// Whether clients on other hosts may go without credentials wherever local ones may.
     public var isOpenToOtherHosts = false
     /// Whether clients other than trusted proxies must use TLS.
@@ -39,6 +36,4 @@ public struct RouterSettings: Sendable {
         tuning.pendingBytesMax = min(
             tuning.pendingBytesMax, max(half / 8, Limits.frameBytesMax))
     }
-
-    var ownPasswords: [Bytes] { [password, formerPassword].compactMap { $0 } }
 }

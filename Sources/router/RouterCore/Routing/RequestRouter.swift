@@ -68,7 +68,7 @@ public struct RequestRouter {
     var newest = PendingOperation.none
     var clients: [ClientState] = []
     var freeClients: [UInt32] = []
-    /// The short tag by which requests identify each user to the nodes. Empty until the format version supports tags.
+    /// The short tag by which requests identify each user to the nodes.
     /// The dictionary is never iterated.
     var userTags: [UserKey: UserTag] = [:]
     /// The numbers of the clients that have operations waiting for a retry, in the order in which each first had one.
@@ -90,8 +90,7 @@ public struct RequestRouter {
     /// The full batches, each with its node connection, that the next `flush` sends. They are in the order in which
     /// they were filled.
     var readyBatches: [(link: UInt32, batch: UInt32)] = []
-    /// This router's random ID in the `RequestNumber` of each write; nil until the format version supports request
-    /// numbers.
+    /// This router's random ID in the `RequestNumber` of each write; nil until `numberWrites` is called.
     var name: UInt64?
     /// The serial of the last write whose outcome each group has reported, indexed by group ID; 0 for none.
     var answered: [UInt32] = []

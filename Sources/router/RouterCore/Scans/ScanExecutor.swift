@@ -170,13 +170,12 @@ final class ScanExecutor {
             request.page.encode(into: &writer)
             let destination = pipeline.destination(
                 running.slot, running.walk.part(source: request.source))
-            guard writer.count <= router.listRequestBytesMax else {
+            guard writer.count <= Limits.listRequestBytesMax else {
                 pipeline.respond(
                     destination,
                     DatabaseError(
                         .tooLarge,
-                        "the start and end keys of the scan are too long for cluster format"
-                            + " version 1: see kvctl upgrade status"))
+                        "the start and end keys of the scan are too long"))
                 continue
             }
             let route = ClusterMap.Route(table: request.table, location: request.location)
@@ -403,7 +402,7 @@ extension Router {
     func countQuery(of table: Bytes) -> ListWalk.Query {
         var query = ListWalk.Query(table: table)
         query.isCountOnly = true
-        query.isRoutedCount = formatVersion >= .incrementalCounts
+        query.isRoutedCount = true
         query.limit = .max
         query.bytesMax = .max
         return query

@@ -74,7 +74,7 @@ struct ConfigCommands {
         return [
             // Persistence is always on, whatever a program concludes from these words.
             ("save", ""), ("appendonly", "yes"), ("appendfsync", "always"),
-            ("databases", String(router.formatVersion >= .databases ? DatabaseID.count : 1)),
+            ("databases", String(DatabaseID.count)),
             ("maxmemory", "0"), ("maxmemory-policy", "noeviction"),
             ("maxclients", String(router.settings.clientsMax)),
             ("proto-max-bulk-len", String(Limits.valueBytesMax)),

@@ -51,20 +51,6 @@ final class DatabaseCommands {
         self.tableWaiter = tableWaiter
     }
 
-    /// Returns true if the cluster supports multiple databases, and throws below format version 6. If the version is
-    /// not known yet, defers the command and returns false.
-    func areAvailable(for command: ParsedCommand) throws(DatabaseError) -> Bool {
-        if router.formatVersion >= .databases { return true }
-        guard router.knowsFormatVersion || pipeline.isMapConfirmed else {
-            tableWaiter.confirmMap(command)
-            return false
-        }
-        throw DatabaseError(
-            .refused,
-            "databases other than 0, FLUSHDB and FLUSHALL require cluster format version 6: see"
-                + " kvctl upgrade status")
-    }
-
     // MARK: Selecting
 
     func selectsAnother(_ command: ParsedCommand, _ id: CommandID) -> Bool {
@@ -78,11 +64,8 @@ final class DatabaseCommands {
                 guard pipeline.replies.ring.isEmpty else {
                     return pipeline.postpone(command, .waitingForEarlier)
                 }
-                // Waiting for the format version could time out, and leave later commands in the wrong database.
-                if router.knowsFormatVersion, try !areAvailable(for: command) { return }
                 keyspace.database = database
             }
-            if database == .zero { connection.profile.tableProbe.didSelectDatabaseZero() }
             pipeline.reply { $0.ok() }
         } catch {
             pipeline.reply(error)
@@ -145,11 +128,6 @@ final class DatabaseCommands {
                 || command.count == 2
                     && (command.argument(1, is: "ASYNC") || command.argument(1, is: "SYNC"))
         else { return pipeline.reply(.syntax) }
-        do throws(DatabaseError) {
-            guard try areAvailable(for: command) else { return }
-        } catch {
-            return pipeline.reply(error)
-        }
         let existing = wanted.filter { router.core.map.table(of: $0) != nil }
         guard existing.count == wanted.count || pipeline.isMapConfirmed else {
             return tableWaiter.confirmMap(command, deletesData: true)

@@ -121,16 +121,7 @@ struct HelpCommands {
     }
 
     fileprivate func listCommands(_ command: ParsedCommand) {
-        guard var specs = filteredCommands(command) else { return }
-        // kvctl 0.4 relies on XINFO if it is listed, but before format version 7 a leader may lack it.
-        if router.knowsFormatVersion, router.formatVersion < .keyIntrospection {
-            specs.removeAll { $0.name.hasPrefix("xinfo") }
-        }
-        // kvctl uses this list to decide whether to copy consumer groups, and whether an application's commands are
-        // supported.
-        if router.knowsFormatVersion, router.formatVersion < .consumerGroups {
-            specs.removeAll { LeaderCommands.needsConsumerGroups($0.name) }
-        }
+        guard let specs = filteredCommands(command) else { return }
         pipeline.reply { writer in
             writer.array(count: specs.count)
             for spec in specs { writer.bulk(spec.name) }

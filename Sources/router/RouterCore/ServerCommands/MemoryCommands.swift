@@ -46,8 +46,8 @@ extension CommandTable {
             ) { session, _ in session.pipeline.reply { $0.ok() } },
         ]
 
-    /// The internal form of MEMORY USAGE that estimates a key's size from its own record. It is used where no leader
-    /// can measure the key's pages, as below format version 7.
+    /// The internal form of MEMORY USAGE that estimates a key's size from its own record. It is used while the map
+    /// lacks the selected database, so that no leader can be asked.
     static let keyMemoryUsage: CommandDefinition = {
         let spec = CommandSpec(
             name: "memory|usage", arity: -3, group: .server, access: .names(.read), keyPosition: 2,
@@ -98,7 +98,7 @@ final class MemoryCommands {
         let id = CommandTable.find(command)!
         if keyspace.isTable(command[2]) {
             scans.estimateSize(of: command.bytes(2), samples: samples, id)
-        } else if router.formatVersion >= .keyIntrospection, keyspace.keyRoute(command[2]) != nil {
+        } else if keyspace.keyRoute(command[2]) != nil {
             measureAtLeader(command, id, samples: samples)
         } else {
             dispatcher.run(command, .keyMemoryUsage) { _ in }

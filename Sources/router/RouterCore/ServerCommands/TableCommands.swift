@@ -197,13 +197,6 @@ final class TableCommands {
                 "the split keys total \(splitBytes) bytes; at most \(Limits.splitBytesMax) are allowed"
             )
         }
-        // An older controller would close the connection on a request that it cannot decode.
-        guard acks == .majority || router.knowsRequestLevels else {
-            return pipeline.reply(.needsFormatVersion4)
-        }
-        guard isRaftGroup || router.formatVersion >= .quorumTables else {
-            return pipeline.reply(Self.needsFormatVersion5)
-        }
         let partitioning: Partitioning =
             isHash ? .hash(virtualRanges: ranges ?? Partitioning.virtualRangesDefault) : .range
         let name = command.bytes(1)
@@ -224,9 +217,6 @@ final class TableCommands {
     }
 
     private static let noSuchTable = DatabaseError(.tableNotFound, "no such table")
-
-    private static let needsFormatVersion5 = DatabaseError(
-        .unavailable, "this feature requires cluster format version 5: see kvctl upgrade status")
 
     // MARK: Dropping
 
@@ -265,10 +255,7 @@ final class TableCommands {
         if let named = keyspace.clientTable(named: command[1]) {
             return pipeline.reply { $0.describe(named) }
         }
-        // kvctl 0.4 takes whatever this command describes for a table.
-        let mayBeHash =
-            router.formatVersion >= .keyIntrospection && !connection.profile.tableProbe.isProbing
-            && pagedHashTables.mayExist(command[1])
+        let mayBeHash = pagedHashTables.mayExist(command[1])
         if mayBeHash, !pipeline.replies.ring.isEmpty {
             return pipeline.postpone(command, .waitingForEarlier)
         }

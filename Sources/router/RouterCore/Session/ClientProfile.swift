@@ -15,7 +15,6 @@ struct ClientProfile {
     var commandCount: UInt64 = 0
     var receivedBytes: UInt64 = 0
     var sentBytes: UInt64 = 0
-    var tableProbe = TableProbeDetector()
 
     var shortName: ArraySlice<UInt8> { name.prefix(Self.shortNameBytesMax) }
 }

@@ -128,10 +128,9 @@ final class Connection {
     }
 
     /// Adds to `program` the access rules against which the leader checks the commands that its scripts call. Also asks
-    /// the leader to report obstacles to sharding, if the database is not sharded and the format version allows it.
+    /// the leader to report obstacles to sharding, if the database is not sharded.
     func prepareScripts(of program: inout Program) {
-        program.reportsShardingObstacles =
-            router.formatVersion >= .shardingVerdicts && !keyspace.isSharded
+        program.reportsShardingObstacles = !keyspace.isSharded
         guard let account else {
             program.rules = []
             return

@@ -48,6 +48,6 @@ final class Keyspace {
     /// table need not be, since it is a single operation.
     func isBarrier(_ command: ParsedCommand, _ id: CommandID) -> Bool {
         id.definition.spec.isBarrier
-            && !(id.traits.scansHash && router.hasPlainKeys && !isTable(command[1]))
+            && !(id.traits.scansHash && !isTable(command[1]))
     }
 }

@@ -71,7 +71,7 @@ final class LazyExecutors {
         StandaloneProgram(pipeline, programSender), in: &existing.standalone)
     private(set) lazy var exchange: ExchangeExecutor = store(
         ExchangeExecutor(
-            connection, keyspace, pipeline, tableWaiter, sender, plans, standalone, databases),
+            connection, keyspace, pipeline, tableWaiter, sender, plans, standalone),
         in: &existing.exchange)
     private lazy var scripts: ScriptResolver = store(
         ScriptResolver(connection, keyspace, transaction, pipeline), in: &existing.scripts)

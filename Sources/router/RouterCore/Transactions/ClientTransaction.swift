@@ -63,15 +63,13 @@ final class ClientTransaction {
     }
 
     /// Queues a command, or throws if the transaction would be too large. A refused transaction discards the command.
-    /// `mayExceedPlan` means that the cluster runs large transactions as programs.
     func append(
-        _ command: ParsedCommand, mayExceedPlan: Bool, namesTable: @autoclosure () -> Bool = false
+        _ command: ParsedCommand, namesTable: @autoclosure () -> Bool = false
     ) throws(DatabaseError) {
         invariant(isOpen && !isPlanning)
         if isRefused { return }
         let byteCount = headByteCount + overflow.byteCount + command.byteCount
         if count >= Limits.atomicOperationsMax || byteCount > Limits.atomicBytesMax {
-            guard mayExceedPlan else { throw .transactionTooLarge }
             guard count < Self.commandsMax, byteCount <= TransferSize.bytesMax else {
                 throw .tooManyQueuedCommands
             }

@@ -23,7 +23,7 @@ final class PlanSender {
     /// Sends the plan as one atomic operation, or responds with an error if it has an `obstacle`. If `needsOneGroup`,
     /// the shards that the plan uses together are also recorded in the `LinkReporter`.
     func submit(_ plan: TransactionPlan, _ destination: Destination, needsOneGroup: Bool = true) {
-        if needsOneGroup, router.formatVersion >= .colocation {
+        if needsOneGroup {
             router.links.observe(plan, in: router.core.map) { connection.clientDescription }
         }
         if let obstacle = plan.obstacle {

@@ -109,7 +109,7 @@ final class TransactionEvaluator {
         pending = Pending(
             slot: slot, need: need, keepsHashesInline: programSender.keepsHashesInline,
             account: connection.account,
-            batch: ProgramBatch(allowsPieces: programSender.allowsPieces))
+            batch: ProgramBatch())
         for watched in transaction.watched { watched.name.withUnsafeBytes(use) }
     }
 
@@ -118,7 +118,7 @@ final class TransactionEvaluator {
         if id.traits.target == .records,
             queued.isWrite
                 ? id.traits.createsHash && pending!.keepsHashesInline : pending!.batch.isLogged,
-            pending!.placeholder == nil, router.formatVersion >= .hashPrograms
+            pending!.placeholder == nil
         {
             // It is random so that no value contains it.
             let (time, counter) = (router.generator.next(), router.generator.next())
@@ -135,7 +135,7 @@ final class TransactionEvaluator {
     }
 
     private func use(_ key: UnsafeRawBufferPointer) {
-        guard need != .required, router.formatVersion >= .hashPrograms,
+        guard need != .required,
             let route = keyspace.keyRoute(key)
         else { return }
         pending!.shards.add(key, at: route)
@@ -220,7 +220,7 @@ final class TransactionEvaluator {
         guard batch.pieces.isEmpty else { throw Self.commandsTooLarge }
         let destination = pipeline.destination(pending.responseSlot, ProgramSender.part)
         let (encoded, unchargedBytes) = try programSender.encode(program)
-        let hasOwnLimit = router.formatVersion >= .hashPrograms && plan.obstacle == nil
+        let hasOwnLimit = plan.obstacle == nil
         if hasOwnLimit { plan.bytesMax = Limits.programBytesMax }
         // The key serves only to name the program's place in an error.
         (key ?? []).withUnsafeBytes { key in

@@ -40,7 +40,7 @@ extension CommandTable {
         .init(
             name: "watch", arity: -2, group: .transactions, access: .names(.read),
             keyPosition: 1,
-            lastKeyPosition: -1, needsLoggedUpdates: true, isBarrier: true, syntax: "key [key ...]",
+            lastKeyPosition: -1, isBarrier: true, syntax: "key [key ...]",
             summary: "abort the next EXEC if one of the keys changes",
             afterMulti: .reject("WATCH inside MULTI is not allowed"),
             traits: CommandTraits(handler: .watch, usesRecords: true, typeRules: (.accept, .reject))
@@ -108,26 +108,18 @@ final class TransactionExecutor {
         where id.listsKeys
             && (keyspace.isSharded || !router.core.map.isUndivided(keyspace.database)):
             refuse(KeyListing.needsOneShard(id.spec, isSharded: keyspace.isSharded))
-        case .queue where id.listsKeys && !mayHave(.keyspacePrograms):
-            refuse(.needsFormatVersion7InTransaction(id.spec))
-        // Until the format version is known, commands that depend on it are queued, and EXEC waits for it.
         case .queue
-        where keyspace.isBarrier(command, id) && (router.knowsFormatVersion || !id.traits.scansHash)
-            && !id.listsKeys
-            && (id.traits.handler != .exchange || !mayHave(.tableSwaps)):
+        where keyspace.isBarrier(command, id) && !id.listsKeys && id.traits.handler != .exchange:
             refuse(.refusedInTransaction(id.spec))
         case .queue where databases.selectsAnother(command, id):
             refuse(DatabaseCommands.spansDatabases)
         case .queue
         where id.traits.deletesKeys && command.names.contains { keyspace.isTable(command[$0]) }:
             refuse(.dropInTransaction)
-        // MULTI itself was accepted, since a library might ignore its error and send commands that then run unguarded.
-        case .queue where router.knowsFormatVersion && !router.hasPlainKeys:
-            refuse(.needsFormatVersion2)
         case .queue:
             do {
                 try transaction.append(
-                    command, mayExceedPlan: mayHave(.longPrograms),
+                    command,
                     namesTable: !keyspace.tableNames(in: command, id).isEmpty)
                 pipeline.reply { $0.simple("QUEUED") }
             } catch {
@@ -135,11 +127,6 @@ final class TransactionExecutor {
             }
         }
         return true
-    }
-
-    /// Returns whether the cluster's format version is at least `version`, or is not known yet.
-    private func mayHave(_ version: FormatVersion) -> Bool {
-        router.formatVersion >= version || !router.knowsFormatVersion
     }
 
     fileprivate func watch(_ command: ParsedCommand) {
@@ -171,11 +158,6 @@ final class TransactionExecutor {
                 $0.error("EXECABORT", "Transaction discarded because of previous errors.")
             }
         }
-        guard router.hasPlainKeys || transaction.count == 0 else {
-            tableWaiter.refuseAtVersion1(command)
-            if pipeline.mode != .waitingForTable { transaction.reset() }
-            return
-        }
         guard !transaction.hasFailedWatch else {
             transaction.reset()
             router.statistics.count(.other, CommandResult(.conditionFailed))
@@ -191,9 +173,6 @@ final class TransactionExecutor {
                 return tableWaiter.awaitKeyspace(command)
             }
             return pipeline.reject(.transactionTooLarge)
-        }
-        guard !isEvaluated || router.formatVersion >= .programs else {
-            return pipeline.reject(refusalBelowVersion6())
         }
         guard !isEvaluated || router.core.map.table(of: keyspace.database) != nil else {
             return tableWaiter.awaitKeyspace(command)
@@ -219,19 +198,6 @@ final class TransactionExecutor {
             return run(command)
         }
         send(plan, need, slot: slot)
-    }
-
-    /// Returns the error for a transaction that needs a program below format version 6. A command such as RENAME, which
-    /// was queued only because the version was not known yet, gets the error that `queue` would have replied with.
-    private func refusalBelowVersion6() -> DatabaseError {
-        var refusal: DatabaseError?
-        CommandReader.read(transaction.commands) { command in
-            guard refusal == nil, let id = CommandTable.find(command),
-                id.traits.handler == .exchange
-            else { return }
-            refusal = DatabaseError.refusedInTransaction(id.spec)
-        }
-        return refusal ?? ProgramExecutor.needsFormatVersion6
     }
 
     /// Plans the first `byteCount` bytes of `commands`. Returns false if planning has ended, because EXEC has failed or a
@@ -292,10 +258,10 @@ final class TransactionExecutor {
         plans.submit(plan, pipeline.destination(slot, 0), needsOneGroup: !isDivisible)
     }
 
-    /// Marks a transaction whose plan has too many operations or bytes as `exceedsPlan`, if the format version allows
-    /// that and it is not marked yet. Returns true if EXEC must then run again, as a program.
+    /// Marks a transaction whose plan has too many operations or bytes as `exceedsPlan`, unless it is marked
+    /// already. Returns true if EXEC must then run again, as a program.
     private func switchesToProgram() -> Bool {
-        guard !transaction.exceedsPlan, router.formatVersion >= .longPrograms else { return false }
+        guard !transaction.exceedsPlan else { return false }
         transaction.exceedsPlan = true
         return evaluation.need(of: transaction.commands) != nil
     }

@@ -184,9 +184,9 @@ extension PasswordCheck.Secret {
         case .verifiers(let all):
             writer.write(UInt8(1))
             writer.write(list: all) { writer, verifier in writer.write(verifier) }
-        case .texts(let all):
+        case .text(let text):
             writer.write(UInt8(2))
-            writer.write(list: all) { writer, text in writer.write(text) }
+            writer.write(text)
         case .none: writer.write(UInt8(3))
         }
     }

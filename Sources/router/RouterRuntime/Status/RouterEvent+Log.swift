@@ -17,10 +17,6 @@ extension RouterEvent {
             log.notice(
                 "client closed: its user was dropped, disabled or revoked, or its password was changed",
                 [LogField("user", user), LogField("address", address)])
-        case .formerPasswordUsed(let address):
-            log.warning(
-                "a client sent auth.password including the quotes or comment around it in the settings file",
-                [LogField("address", address)])
         case .httpRequest(let address):
             log.warning(
                 "client closed: it sent an HTTP request to the Redis port",
