@@ -31,7 +31,8 @@ final class ControllerLink {
     fileprivate static let clusterTooOld = DatabaseError(
         .refused,
         "the cluster is below format version \(FormatVersion.lowest.rawValue), which this router requires:"
-            + " finalize the upgrade with the previous release, or run kvctl cluster upgrade --offline")
+            + " finalize the upgrade with the previous release, or run kvctl cluster upgrade --offline"
+    )
 
     private struct PendingTableRequest {
         var request: TableRequest

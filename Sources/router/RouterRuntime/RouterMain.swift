@@ -44,11 +44,6 @@ public enum RouterMain {
                 + " or is answered with an error and"
                 + " closed."),
         Setting(
-            "hashes.convert", .boolean, default: "false", reloads: true,
-            help: "In database 0, convert a hash above 32 KiB to a table instead of storing it in"
-                + " pages. Set it on all routers before finalizing format version 6: such a router"
-                + " cannot use hashes that have pages."),
-        Setting(
             "clients.login-timeout", .duration(.seconds(1)...(.seconds(3_600))), default: "10s",
             reloads: true,
             help: "How long a client may take to authenticate, where that is required."),
@@ -186,7 +181,6 @@ extension RouterOptions {
     /// Applies the settings that can be reloaded.
     mutating func follow(_ settings: Settings) {
         core.clientsMax = settings.integer("clients.max")
-        core.convertsLargeHashes = settings.boolean("hashes.convert")
         core.loginTimeout = settings.duration("clients.login-timeout")
         core.inputBytesMax = settings.integer("clients.input-max")
         core.password = settings.optionalString("auth.password").map { Bytes($0.utf8) }

@@ -5,41 +5,30 @@ import ShardCore
 import ValueCore
 
 /// Executes commands on the fields of a hash. If the hash is a table, each field gets its own operation. Otherwise the
-/// command goes to `ProgramExecutor` or, in a cluster at an older format version, possibly to `InlineHashExecutor`.
+/// command goes to `ProgramExecutor`.
 final class HashExecutor {
-    private let router: Router
     private let keyspace: Keyspace
-    private let transaction: ClientTransaction
     private let pipeline: Pipeline
-    private let evaluation: EvaluationPolicy
     private let tableWaiter: TableWaiter
     private let sender: OperationSender
     private let collector: ReplyCollector
     private let executors: LazyExecutors
 
     init(
-        _ keyspace: Keyspace, _ transaction: ClientTransaction, _ pipeline: Pipeline,
-        _ evaluation: EvaluationPolicy, _ tableWaiter: TableWaiter, _ sender: OperationSender,
+        _ keyspace: Keyspace, _ pipeline: Pipeline,
+        _ tableWaiter: TableWaiter, _ sender: OperationSender,
         _ collector: ReplyCollector, _ executors: LazyExecutors
     ) {
-        router = pipeline.router
-        (self.keyspace, self.transaction, self.pipeline) = (keyspace, transaction, pipeline)
-        (self.evaluation, self.tableWaiter, self.sender) = (evaluation, tableWaiter, sender)
+        (self.keyspace, self.pipeline) = (keyspace, pipeline)
+        (self.tableWaiter, self.sender) = (tableWaiter, sender)
         (self.collector, self.executors) = (collector, executors)
-    }
-
-    /// Whether a command on the fields of a hash that is not a table goes to `ProgramExecutor`. At format version 6,
-    /// `CommandDispatcher` has already taken the commands that run in a transaction's program.
-    private var runsAsProgram: Bool {
-        evaluation.evaluatesAllHashes || !transaction.isPlanning && evaluation.hasPages
     }
 
     func get(_ request: GetRequest, _ command: ParsedCommand, _ id: CommandID) throws(DatabaseError)
     {
         let positions = request.positions
         guard let first = keyspace.tableRoute(command, key: command[positions.lowerBound]) else {
-            if runsAsProgram { return try executors.programs.execute(command, id) }
-            return try executors.inlineHashes.get(request, command, id)
+            return try executors.programs.execute(command, id)
         }
         let code: OperationCode = id.traits.payload == .storedValue ? .readRecord : .get
         let flags = id.traits.projection!.flags
@@ -54,10 +43,7 @@ final class HashExecutor {
         throws(DatabaseError)
     {
         guard keyspace.isTable(command[1]) else {
-            if id.traits.target == .fields ? runsAsProgram : evaluation.evaluatesAllHashes {
-                return try executors.programs.execute(command, id)
-            }
-            return try executors.inlineHashes.scan(request, command, id)
+            return try executors.programs.execute(command, id)
         }
         try executors.scans.scan(request, table: command.bytes(1), id)
     }
@@ -67,13 +53,7 @@ final class HashExecutor {
     {
         let (start, count) = (request.pairs.lowerBound, request.pairs.count / 2)
         guard let first = keyspace.tableRoute(command, key: command[start]) else {
-            return try updateWithoutTable(command, id) {
-                request.positions.map {
-                    FieldUpdate(
-                        command[$0],
-                        ValueUpdate(.set(command[$0 + 1]), nil, ifAbsent ? .ifAbsent : []))
-                }
-            }
+            return try updateWithoutTable(command, id, fieldCount: count)
         }
         let slot = try collector.open(command, id, parts: count).slot
         for part in 0..<count {
@@ -90,9 +70,7 @@ final class HashExecutor {
     {
         let positions = request.positions
         guard let first = keyspace.tableRoute(command, key: command[positions.lowerBound]) else {
-            return try updateWithoutTable(command, id) {
-                positions.map { FieldUpdate(command[$0], ValueUpdate(.remove)) }
-            }
+            return try updateWithoutTable(command, id, fieldCount: positions.count)
         }
         let slot = try collector.open(command, id, parts: positions.count).slot
         for (part, position) in positions.enumerated() {
@@ -109,9 +87,7 @@ final class HashExecutor {
     {
         guard let first = keyspace.tableRoute(command, key: command[request.arguments.lowerBound])
         else {
-            return try updateWithoutTable(command, id, if: request.condition) {
-                request.fields(of: command)
-            }
+            return try updateWithoutTable(command, id, fieldCount: request.count)
         }
         guard request.condition.isEmpty || request.count == 1 else {
             throw DatabaseError(
@@ -137,16 +113,14 @@ final class HashExecutor {
     // MARK: Missing tables
 
     private func updateWithoutTable(
-        _ command: ParsedCommand, _ id: CommandID, if condition: UpdateOptions = [],
-        fields: () -> [FieldUpdate]
+        _ command: ParsedCommand, _ id: CommandID, fieldCount: Int
     ) throws(DatabaseError) {
-        guard let route = keyspace.keyRoute(command[1]) else {
+        guard keyspace.keyRoute(command[1]) != nil else {
             // Only a command that creates a hash creates its database, which can then no longer be declared sharded.
             if id.traits.createsHash { return tableWaiter.awaitStorage(ofHash: command) }
             guard pipeline.isMapConfirmed else { return tableWaiter.confirmMap(command) }
-            return try collector.replyMissing(command, id, count: fields().count)
+            return try collector.replyMissing(command, id, count: fieldCount)
         }
-        if runsAsProgram { return try executors.programs.execute(command, id) }
-        try executors.inlineHashes.update(fields(), if: condition, at: route, command, id)
+        try executors.programs.execute(command, id)
     }
 }

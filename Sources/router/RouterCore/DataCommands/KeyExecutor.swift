@@ -125,11 +125,8 @@ final class KeyExecutor {
         guard route != nil || pipeline.isMapConfirmed || tableCount == positions.count else {
             return tableWaiter.confirmMap(command)
         }
-        let mayBecomeTable =
-            keyspace.database.hasTables
-            && positions.contains { router.core.map.isCreatingTable(named: command[$0]) }
         // It was no table when the command was queued, and later commands may rely on its deletion.
-        if transaction.isPlanning, mayBecomeTable || tableCount > 0 {
+        if transaction.isPlanning, tableCount > 0 || namesNewTable(command, positions) {
             return pipeline.abortTransaction(.dropInTransaction)
         }
         if tableCount > 0 {
@@ -138,15 +135,16 @@ final class KeyExecutor {
             }
             if let late = pipeline.controllerTimeoutError { throw late }
             replay.runAlone()
-        } else if positions.count == 1, !transaction.isPlanning, let route {
-            // It may be replayed, and later commands must not overtake it.
-            if mayBecomeTable { pipeline.waitForEarlier() }
-            return sender.submit(Self.removal, route, command[1], replay.open(command, id))
         } else if try multiKey.execute(command, id) {
             return
         }
         deleteEach(
             positions, of: command, try collector.open(command, id, parts: positions.count).slot)
+    }
+
+    private func namesNewTable(_ command: ParsedCommand, _ positions: Range<Int>) -> Bool {
+        keyspace.database.hasTables
+            && positions.contains { router.core.map.isCreatingTable(named: command[$0]) }
     }
 
     private typealias Drops = ArraySlice<

@@ -12,9 +12,6 @@ enum RecordDetail: UInt32 {
     case level = 1
     /// All conflicting values of a quorum table's key, and the context token with which a write replaces them.
     case conflicts
-    /// No extra information. At format version 6, marks a read that is the only command in flight on its connection, so that the router can
-    /// restart it as a program if the hash turns out to be stored in pages.
-    case runsAlone
 }
 
 /// Executes operations on one record, with sequencers and consistency levels. Arguments 1 to 3 are the table, the key
@@ -47,8 +44,7 @@ final class RecordExecutor {
     func get(_ request: GetRequest, _ command: ParsedCommand, _ id: CommandID) throws(DatabaseError)
     {
         guard let route = keyspace.tableRoute(command, key: command[2]) else {
-            if evaluation.evaluatesAllHashes { return try executors.programs.execute(command, id) }
-            return try executors.inlineHashes.get(request, command, id)
+            return try executors.programs.execute(command, id)
         }
         if request.isQuorum || request.stalenessMax != nil, quorum.mayMissWrites(route) {
             throw DatabaseError(
@@ -81,7 +77,7 @@ final class RecordExecutor {
         guard keyspace.database.hasTables else { throw .needsDatabaseZero }
         let acks = options.acks
         guard var route = keyspace.tableRoute(command, key: command[2]) else {
-            return try writeWithoutTable(command[3], options, acks: acks, command, id)
+            return try writeWithoutTable(command[3], options, command, id)
         }
         if let context = options.context {
             guard options.expected == nil, acks == nil else {
@@ -95,7 +91,8 @@ final class RecordExecutor {
         }
         let destination = try collector.open(command, id)
         if acks != nil { pipeline.replies[destination.slot].tally = RecordDetail.level.rawValue }
-        sender.submit(.put, flags(for: options), options.expected, route, command[2], command[3], destination)
+        sender.submit(
+            .put, flags(for: options), options.expected, route, command[2], command[3], destination)
     }
 
     func delete(_ options: RecordWriteOptions, _ command: ParsedCommand, _ id: CommandID)
@@ -103,7 +100,7 @@ final class RecordExecutor {
     {
         guard keyspace.database.hasTables else { throw .needsDatabaseZero }
         guard let route = keyspace.tableRoute(command, key: command[2]) else {
-            return try writeWithoutTable(nil, options, acks: nil, command, id)
+            return try writeWithoutTable(nil, options, command, id)
         }
         if let context = options.context {
             return try replace(context, with: nil, route, command, id)
@@ -149,7 +146,7 @@ final class RecordExecutor {
 
     /// Sets a field of an ordinary hash, or deletes it if `value` is nil.
     private func writeWithoutTable(
-        _ value: UnsafeRawBufferPointer?, _ options: RecordWriteOptions, acks: WriteAcks?,
+        _ value: UnsafeRawBufferPointer?, _ options: RecordWriteOptions,
         _ command: ParsedCommand, _ id: CommandID
     ) throws(DatabaseError) {
         guard options.context == nil else {
@@ -167,21 +164,51 @@ final class RecordExecutor {
             return try executors.programs.execute(command, id)
         }
         // A plain operation can neither abort on a field's condition, nor share its key with a program.
-        if transaction.isPlanning, options.expected != nil || evaluation.evaluatesAllHashes {
+        if transaction.isPlanning {
             guard pipeline.isMapConfirmed else { return tableWaiter.confirmMap(command) }
             let refusal =
                 options.expected != nil
                 ? Self.transactionNeeds(
                     .abortingConditions, for: "IF on a hash that is not a table")
                 : Self.transactionNeeds(.recordsInHashes, for: "KV.PUT on a hash without pages")
-            return pipeline.abortTransaction(
-                transaction.programOverflow ?? transaction.evaluationFailure?.error ?? refusal)
+            return pipeline.abortTransaction(transaction.evaluationFailure ?? refusal)
         }
-        // An earlier DEL may find that the hash has become a table, and must drop it before this write runs.
-        guard transaction.isPlanning || pipeline.replies.ring.isEmpty else {
+        // KV.DEL always runs as a program here.
+        try putInline(value!, options, at: route, command, id)
+    }
+
+    /// Sends KV.PUT on a hash that cannot get pages as a plain update, since a pipeline's program cannot report the
+    /// new sequencer of an inline hash. An expected sequencer is compared with that of the whole hash. The command runs
+    /// alone, so that it can start over if its key turns out to be a table.
+    private func putInline(
+        _ value: UnsafeRawBufferPointer, _ options: RecordWriteOptions, at route: ClusterMap.Route,
+        _ command: ParsedCommand, _ id: CommandID
+    ) throws(DatabaseError) {
+        // The update must fit the value of an operation. Its encoding adds fewer than 8 bytes to the arguments.
+        guard command.byteCount - command[1].count + 8 <= Limits.valueBytesMax else {
+            throw Self.exceedsInlineHash
+        }
+        guard pipeline.replies.ring.isEmpty else {
             return pipeline.postpone(command, .waitingForEarlier)
         }
-        try executors.inlineRecords.changeRecord(
-            to: value, if: options.expected, acks: acks, at: route, command, id)
+        let destination = try collector.open(command, id)
+        pipeline.postpone(command, .working)
+        pipeline.replies[destination.slot].updatesInlineHash = true
+        var route = route
+        if options.acks == .all { route.acks = .all }
+        if options.acks != nil {
+            pipeline.replies[destination.slot].tally = RecordDetail.level.rawValue
+        }
+        let expected = options.expected
+        let presence: UpdateOptions = expected.map { $0 == .zero ? .ifAbsent : .ifPresent } ?? []
+        sender.submit(
+            RecordUpdate(
+                .fields([FieldUpdate(command[2], ValueUpdate(.set(value), nil, presence))])),
+            route, command[1], destination, expected: expected == .zero ? nil : expected)
     }
+
+    private static let exceedsInlineHash = DatabaseError(
+        .tooLarge,
+        "hash too large: at most \(Limits.valueBytesMax) bytes are allowed while _keys is split: merge the"
+            + " shards of _keys, or use a table (KV.CREATE)")
 }

@@ -36,7 +36,7 @@ final class CommandDispatcher {
     /// Returns whether the command must wait, because it could overtake an earlier command of the connection that may
     /// have to be sent again.
     func mustWait(_ command: ParsedCommand) -> Bool {
-        replay.blocks(command) || multiKey.blocks(command)
+        replay.blocksCommands() || multiKey.blocks(command)
             || executors.existing.programs?.blocks(command) { isEvaluated(command, $0) } ?? false
     }
 
@@ -79,7 +79,7 @@ final class CommandDispatcher {
         pipeline.recorder.admit()
         let isEvaluated = isEvaluated(command, id)
         if !isEvaluated, keyspace.isBarrier(command, id) {
-            guard !transaction.isPlanning else { return replay.runAfterTransaction(command, id) }
+            guard !transaction.isPlanning else { return refuseInTransaction(id) }
             if !pipeline.replies.ring.isEmpty, pipeline.replayedSlot == nil {
                 return pipeline.postpone(command, .waitingForEarlier)
             }
@@ -125,19 +125,16 @@ final class CommandDispatcher {
                 return false
             }
             guard id.traits.target == .records else { return id.isAdaptable || id.isPublish }
-            guard id.spec.isWrite else {
-                return evaluation.evaluatesAllHashes || evaluation.hasPages
-            }
+            guard id.spec.isWrite else { return true }
             return evaluation.evaluatesRecordWrite(command, id)
         }
         guard case .store = id.definition.body, pipeline.replayedSlot == nil,
             command.count == 1 || !keyspace.isTable(command[1])
         else { return false }
         if pipeline.deferred.needsEvaluation { return true }
-        if id.traits.target == .fields { return evaluation.evaluatesHashes }
+        if id.traits.target == .fields { return evaluation.hasDatabase }
         if id.traits.target == .records {
-            return id.spec.isWrite
-                ? evaluation.evaluatesRecordWrite(command, id) : evaluation.evaluatesAllHashes
+            return !id.spec.isWrite || evaluation.evaluatesRecordWrite(command, id)
         }
         // Commands on several keys have higher limits than a program.
         return id.isAdaptable && id.hasOneKey(command)
@@ -209,6 +206,16 @@ final class CommandDispatcher {
     }
 
     // MARK: Errors
+
+    /// Refuses a command of EXEC that must run alone. A scan was queued because the map lacked its table then, so the
+    /// client could not have known, and the other commands must not commit without it.
+    private func refuseInTransaction(_ id: CommandID) {
+        if id.traits.scansHash {
+            pipeline.abortTransaction(.scannedHashIsTable)
+        } else {
+            pipeline.reply(.refusedInTransaction(id.spec))
+        }
+    }
 
     /// Returns the error for a wrong number of arguments. For compatibility, the command's usage text is shown only
     /// outside MULTI, to users who may read and write the table.

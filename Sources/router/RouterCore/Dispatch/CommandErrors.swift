@@ -9,10 +9,14 @@ extension DatabaseError {
         .overloaded, "a table with that name is still being dropped; try again")
     static let needsDatabaseZero = DatabaseError(
         .invalidRequest, "tables exist only in database 0: send SELECT 0 first")
-    static let conversionPending = DatabaseError(
-        .unavailable, "the hash is being converted to a table, which is not ready yet; try again")
+    static let tableIsBeingCreated = DatabaseError(
+        .unavailable, "a table with that name is still being created; try again")
+    static let scannedHashIsTable = DatabaseError(
+        .overloaded,
+        "a scanned hash has turned out to be a table, which a transaction cannot scan; nothing was applied"
+    )
     /// The retryable error for a hash that is stored in pages although this router's outdated map does not allow that.
-    /// Another router has learned first that the cluster was upgraded, or that `_keys` was merged into one shard.
+    /// Another router has learned first that `_keys` was merged into one shard.
     static let mapLacksPages = DatabaseError(
         .unavailable,
         "the hash is stored in pages, and this router's map was out of date; try again")

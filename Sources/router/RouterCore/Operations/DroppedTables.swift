@@ -8,8 +8,7 @@ import ShardCore
 /// name is still unused. One lookup of the name serves all waiting operations on the table, since they began before the
 /// lookup.
 final class DroppedTables {
-    /// The retryable error for an operation on a dropped table. A retried write recreates the table, and a retried read
-    /// finds whatever has the name now.
+    /// The retryable error for an operation on a dropped table. A retry finds whatever has the name now.
     static let tryAgain = DatabaseError(
         .overloaded, "the table was dropped; nothing applied")
 

@@ -64,22 +64,17 @@ extension OperationResponse {
             flags: try reader.readUInt8(), try reader.readRaw(reader.remaining))
     }
 
-    /// Decodes the response to a `readRecord` operation as an inline hash. Throws `.wrongKind` for a string.
-    func hashFields() throws(DatabaseError) -> InlineFields {
-        // The node has left out the fields that have expired by its clock.
-        try InlineFields(of: storedValue(), at: Timestamp(milliseconds: 0))
-    }
-
-    /// Decodes the result of updating an inline hash, and the result and returned value for each named field.
-    func fieldResponses() throws(DatabaseError) -> (
-        hash: ValueResponse, fields: [(answer: ValueResponse, value: UnsafeRawBufferPointer?)]
-    ) {
+    /// Decodes the result for the first field that an update of an inline hash names.
+    func firstFieldResponse() throws(DatabaseError) -> ValueResponse {
         var reader = ByteReader(payload)
-        let (hash, _) = try ValueResponse.read(&reader)
+        _ = try ValueResponse.read(&reader)
         let fields = try reader.readList(elementBytesMin: 2) { (reader) throws(DatabaseError) in
-            try ValueResponse.read(&reader)
+            try ValueResponse.read(&reader).0
         }
-        return (hash, fields)
+        guard let first = fields.first else {
+            throw DatabaseError(.malformed, "protocol error: the update of a hash has no result")
+        }
+        return first
     }
 
     /// Decodes the result of updating a record, and the value that the update returns.

@@ -13,7 +13,7 @@ final class ResponseHandler: PipelineDelegate {
     private let usage: UsageRecorder
     private let droppedTables: DroppedTables
     private let collector: ReplyCollector
-    private let replay: CommandReplay
+    private let tableWaiter: TableWaiter
     private let multiKey: MultiKeyExecutor
     private let executors: LazyExecutors
 
@@ -23,12 +23,12 @@ final class ResponseHandler: PipelineDelegate {
     init(
         _ transaction: ClientTransaction, _ pipeline: Pipeline, _ usage: UsageRecorder,
         _ droppedTables: DroppedTables, _ collector: ReplyCollector,
-        _ replay: CommandReplay, _ multiKey: MultiKeyExecutor, _ executors: LazyExecutors
+        _ tableWaiter: TableWaiter, _ multiKey: MultiKeyExecutor, _ executors: LazyExecutors
     ) {
         router = pipeline.router
         (self.transaction, self.pipeline, self.usage) = (transaction, pipeline, usage)
         self.droppedTables = droppedTables
-        (self.collector, self.replay) = (collector, replay)
+        (self.collector, self.tableWaiter) = (collector, tableWaiter)
         (self.multiKey, self.executors) = (multiKey, executors)
         pipeline.delegate = self
     }
@@ -74,12 +74,7 @@ final class ResponseHandler: PipelineDelegate {
         if droppedTables.receiveLookup(destination, response) { return }
         let slot = pipeline.replies[destination.slot]
         let id = CommandID(rawValue: slot.kind)
-        if slot.isRetained { return receiveReplayable(destination, id, response) }
-        if response.error == .isTable, let table = response.claimant,
-            replay.hasOvertakenDrop(of: table, destination.slot)
-        {
-            return receive(destination, .tableIsBeingDropped)
-        }
+        if slot.updatesInlineHash { return receiveInlinePut(destination, id, response) }
         guard let rules = id.traits.typeRules, response.isOfOtherType else {
             return deliver(destination, id, response)
         }
@@ -89,23 +84,22 @@ final class ResponseHandler: PipelineDelegate {
         receiveClaim(of: table, rules.table, destination, id, response)
     }
 
-    /// Handles the response to a command that `CommandReplay` runs again if its key has become a table.
-    private func receiveReplayable(
+    /// Answers a KV.PUT that was sent as an update of an inline hash, or restarts it if its key is a table.
+    private func receiveInlinePut(
         _ destination: Destination, _ id: CommandID, _ response: OperationResponse
     ) {
-        if !id.traits.deletesKeys {
-            if let inlineHashes = executors.existing.inlineHashes {
-                inlineHashes.receive(destination.slot, id, response)
-            } else {
-                replay.finishScan(in: destination.slot, response.databaseError)
+        if let table = response.databaseError?.table { return tableWaiter.startOver(with: table) }
+        do throws(DatabaseError) {
+            if response.error == .hasPages { throw .mapLacksPages }
+            if response.error == nil, case let field = try response.firstFieldResponse(),
+                !field.isMet
+            {
+                throw .conditionFailed(found: field.existed ? response.sequencer : .zero)
             }
-        } else if let table = response.databaseError?.table {
-            replay.schedule(destination.slot, on: table)
-        } else {
             collector.receive(destination, id, response)
+        } catch {
+            pipeline.complete(destination.slot, as: .put, error)
         }
-        // The replay of a later command may have waited for this one.
-        if replay.isPending { pipeline.markResumable() }
     }
 
     /// Handles an error that arose in the router as if a node had responded with it. A `tableNotFound` error goes to
@@ -129,8 +123,6 @@ final class ResponseHandler: PipelineDelegate {
         _ id: CommandID, _ response: OperationResponse
     ) {
         switch (router.core.claimant(table), id.traits.handler) {
-        case (.table, _) where replay.hasOvertakenDrop(of: table, destination.slot):
-            receive(destination, .tableIsBeingDropped)
         case (.table, .watch): receive(destination, .cannotWatchTable)
         case (.table, _): apply(rule, destination, id, response)
         // The dropped table still reserves its name, so a condition that the key is missing would fail until the name

@@ -13,9 +13,6 @@ final class EvaluationPolicy {
     enum Need {
         case required
         case hashes
-        /// At format version 6, the transaction has `KV.` commands on names that are not tables. If none of its keys is
-        /// a paged hash, it runs again as plain operations, which alone can report an inline hash's new sequencer.
-        case records
         /// The router could send all of the transaction's commands as plain operations in a `TransactionPlan`, but they
         /// are too many or too large for it.
         case size
@@ -33,57 +30,31 @@ final class EvaluationPolicy {
 
     // MARK: Hashes
 
-    /// Whether the `hashes.convert` setting, which turns large hashes into tables, applies to the selected database.
-    var convertsHashes: Bool { keyspace.database.hasTables && router.settings.convertsLargeHashes }
-
     func largeHashes(in database: DatabaseID) -> LargeHashes {
         guard database.hasTables else { return .paged }
-        return router.settings.convertsLargeHashes || !router.core.map.isUndivided(.zero)
-            ? .inline : .versioned
+        return router.core.map.isUndivided(.zero) ? .versioned : .inline
     }
 
-    /// Whether every command on a hash that is not a table runs as a program. Otherwise `InlineHashExecutor` runs some.
-    var evaluatesAllHashes: Bool {
-        transaction.programOverflow == nil
-    }
+    /// Whether the map has the table of the selected database, without which no program can be sent.
+    var hasDatabase: Bool { router.core.map.table(of: keyspace.database) != nil }
 
-    /// Whether the selected database exists, and commands on the fields of its hashes run as programs.
-    var evaluatesHashes: Bool {
-        evaluatesAllHashes ? router.core.map.table(of: keyspace.database) != nil : hasPages
-    }
-
-    /// Whether the next program may give hashes pages. After a transaction has failed that way, it may not.
-    var triesPages: Bool {
-        transaction.evaluationFailure == nil && transaction.programOverflow == nil && hasPages
-    }
-
-    /// Whether the next program keeps hashes inline, and reports the large ones for conversion to tables.
-    var keepsHashesInline: Bool { evaluatesAllHashes && !triesPages }
-
-    /// Whether the running command can be sent as a program to read a hash that is stored in pages. Always false while
-    /// EXEC is turning its commands into plain operations.
-    var canReadPages: Bool { !transaction.isPlanning && hasPages }
+    /// Whether the next program keeps hashes inline: if they cannot have pages, or its transaction has failed that way.
+    var keepsHashesInline: Bool { transaction.evaluationFailure != nil || !hasPages }
 
     /// Whether large hashes of the selected database are stored in pages, rather than in a single record.
-    var hasPages: Bool {
-        router.core.map.table(of: keyspace.database) != nil
-            && largeHashes(in: keyspace.database) != .inline
-    }
-
-    /// Whether a hash that grows large is converted to a table, because it cannot be stored in pages.
-    var convertsByGrowth: Bool { keyspace.database.hasTables && !hasPages }
+    private var hasPages: Bool { hasDatabase && largeHashes(in: keyspace.database) != .inline }
 
     /// Whether KV.PUT or KV.DEL on a hash that is not a table runs as a program. Without pages, KV.PUT does so only in
     /// a transaction, since a pipeline's program cannot report the new sequencer of an inline hash.
     func evaluatesRecordWrite(_ command: ParsedCommand, _ id: CommandID) -> Bool {
-        guard keyspace.database.hasTables, evaluatesHashes else { return false }
+        guard keyspace.database.hasTables, hasDatabase else { return false }
         let isDeletion = id.traits.operationClass == .delete
         guard transaction.isPlanning else { return hasPages || isDeletion }
         // An older leader would commit the other commands after a failed condition.
         if router.formatVersion < .abortingConditions, RecordCommands.hasCondition(command) {
             return false
         }
-        return triesPages || isDeletion || router.formatVersion >= .recordsInHashes
+        return !keepsHashesInline || isDeletion || router.formatVersion >= .recordsInHashes
     }
 
     // MARK: Commands
@@ -91,8 +62,7 @@ final class EvaluationPolicy {
     @inline(__always)
     func isRequired(_ id: CommandID) -> Bool {
         id.traits.handler == .program
-            || id.traits.target == .fields && !keyspace.database.hasTables
-                && router.core.map.table(of: keyspace.database) != nil
+            || id.traits.target == .fields && !keyspace.database.hasTables && hasDatabase
     }
 
     /// Returns whether the command is an MSET that must run as a program to be atomic: its keys are in one shard or
@@ -103,8 +73,7 @@ final class EvaluationPolicy {
         guard id.traits.operationClass == .put, !command.count.isMultiple(of: 2),
             keyCount > Limits.atomicOperationsMax
                 || command.byteCount + 64 * keyCount > Limits.atomicBytesMax,
-            !transaction.isPlanning,
-            router.core.map.table(of: keyspace.database) != nil
+            !transaction.isPlanning, hasDatabase
         else { return false }
         guard keyspace.isSharded else {
             return router.core.map.isUndivided(keyspace.database)
@@ -120,7 +89,6 @@ final class EvaluationPolicy {
     /// router sends it as plain operations instead.
     func need(of commands: Bytes) -> Need? {
         var need: Need?
-        let allowsHashes = evaluatesAllHashes ? evaluatesHashes : triesPages
         var usesKeys = false
         CommandReader.read(commands) { command in
             guard need != .required, let id = CommandTable.find(command) else { return }
@@ -128,8 +96,7 @@ final class EvaluationPolicy {
                 || id.listsKeys
             {
                 need = .required
-            } else if allowsHashes, id.traits.usesRecords, !isPlanned(command, id) {
-                if id.traits.target == .records, !evaluatesAllHashes { need = .records }
+            } else if hasDatabase, id.traits.usesRecords, !isPlanned(command, id) {
                 if id.traits.target != .keys { need = need ?? .hashes }
                 usesKeys = true
             }
@@ -137,18 +104,6 @@ final class EvaluationPolicy {
         guard need == nil, usesKeys, transaction.exceedsPlan else { return need }
         return router.core.map.isUndivided(keyspace.database)
             ? .size : nil
-    }
-
-    /// Decides what to do after a transaction that was sent as plain operations has failed on a paged hash. Returns the
-    /// error for EXEC, or nil if the transaction can run again as a program. Clears the transaction's
-    /// `evaluationFailure` unless it is final.
-    func planDidMeetPagedHash() -> DatabaseError? {
-        if let failure = transaction.evaluationFailure, failure.isFinal { return failure.error }
-        if let error = transaction.programOverflow { return error }
-        // The hash may have got its pages since the leader was asked, or since the map was read.
-        transaction.setEvaluationFailure(nil)
-        guard need(of: transaction.commands) == nil else { return nil }
-        return convertsHashes ? .isPagedHash : .mapLacksPages
     }
 
     /// Whether a command of a transaction must be sent as plain operations rather than in the program: it uses a

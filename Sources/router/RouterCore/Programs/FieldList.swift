@@ -55,8 +55,7 @@ struct FieldList {
         guard stride == 2 else { return }
         for index in Swift.stride(from: unsent.startIndex, to: unsent.endIndex, by: 2) {
             try CollectionLimits.check(
-                field: unsent[index].count, value: unsent[index + 1].count, allowsLarge: true
-            )
+                field: unsent[index].count, value: unsent[index + 1].count)
         }
     }
 

@@ -15,7 +15,6 @@ final class ProgramExecutor {
     private let keyspace: Keyspace
     private let transaction: ClientTransaction
     private let pipeline: Pipeline
-    private let evaluation: EvaluationPolicy
     private let tableWaiter: TableWaiter
     private let scripts: ScriptResolver
     private let programSender: ProgramSender
@@ -24,19 +23,16 @@ final class ProgramExecutor {
     @exclusivity(unchecked) private var lanes: ProgramLanes
     /// The revision of the cluster map when a command was last added to an empty queue.
     @exclusivity(unchecked) private var revision = Revision.none
-    /// The total size in bytes of the commands that were queued since all lanes were last empty, including answered
-    /// commands.
-    @exclusivity(unchecked) private var queuedBytes = 0
 
     init(
         _ connection: Connection, _ keyspace: Keyspace, _ transaction: ClientTransaction,
-        _ pipeline: Pipeline, _ usage: UsageRecorder, _ evaluation: EvaluationPolicy,
+        _ pipeline: Pipeline, _ usage: UsageRecorder,
         _ tableWaiter: TableWaiter, _ replay: CommandReplay, _ scripts: ScriptResolver,
         _ programSender: ProgramSender, _ evaluator: TransactionEvaluator
     ) {
         router = pipeline.router
         (self.keyspace, self.pipeline, self.tableWaiter) = (keyspace, pipeline, tableWaiter)
-        (self.transaction, self.evaluation) = (transaction, evaluation)
+        self.transaction = transaction
         (self.scripts, self.programSender, self.evaluator) = (scripts, programSender, evaluator)
         lanes = ProgramLanes(
             main: ProgramLane(connection, keyspace, pipeline, usage, replay, programSender))
@@ -105,7 +101,6 @@ final class ProgramExecutor {
             return try respondWithoutDatabase(command, id)
         }
         invariant(transaction.isPlanning == evaluator.isPlanning)
-        if id.traits.createsHash, !admitsHashWrite(command) { return }
         var timeout: Nanoseconds?
         if case .command(let parse?) = id.program { timeout = try parse(command) }
         var queued = QueuedCommand(command, id)
@@ -150,31 +145,6 @@ final class ProgramExecutor {
             isExclusive: canBlock || command.needsRules || command.additionalKeyCount > 0)
     }
 
-    /// Returns true if a write to a hash may be queued now. Where hashes stay inline, a write that could overflow the
-    /// hash's record must first wait for earlier commands or for a conversion to a table. It is then deferred, and the
-    /// result is false.
-    private func admitsHashWrite(_ command: ParsedCommand) -> Bool {
-        guard evaluation.keepsHashesInline, evaluator.need != .required else { return true }
-        let name = command[1]
-        let canBeTable = evaluation.convertsByGrowth && Limits.isValidTableName(name)
-        // In the record, a field and its value take about 8 bytes more than their content.
-        var byteCount = command.byteCount - name.count + 4 * (command.count - 2)
-        // A transaction that exceeds a plan could not use the table.
-        if canBeTable, evaluator.isPlanning, !transaction.exceedsPlan {
-            byteCount = evaluator.addWrite(of: byteCount, to: name)
-        }
-        let needsTable = canBeTable && byteCount > Limits.valueBytesMax
-        // A queued command may change the key, so it must run before the table is requested.
-        if !isEmpty, needsTable || canBeTable && queuedBytes > HashGrowth.burstBytesMax {
-            pipeline.postpone(command, .waitingForEarlier)
-        } else if needsTable {
-            tableWaiter.awaitOwnTable(command)
-        } else {
-            return tableWaiter.admitsGrowth(by: command)
-        }
-        return false
-    }
-
     /// Handles a command while the selected database has no table. A non-blocking read is answered as if the database
     /// were empty, since creating it would keep an operator from declaring it sharded. Other commands create it.
     private func respondWithoutDatabase(_ command: ParsedCommand, _ id: CommandID)
@@ -206,8 +176,7 @@ final class ProgramExecutor {
     private func append(
         _ queued: QueuedCommand, to lane: ProgramLanes.Request, timeout: Nanoseconds?
     ) {
-        if isEmpty { (revision, queuedBytes) = (router.core.map.revision, 0) }
-        queuedBytes += queued.byteCount
+        if isEmpty { revision = router.core.map.revision }
         if let key = lane.key { pipeline.replies[queued.slot].tally = key }
         lanes.assign(lane).append(queued, timeout: timeout)
         pipeline.markResumable()

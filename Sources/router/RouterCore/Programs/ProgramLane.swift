@@ -137,6 +137,8 @@ final class ProgramLane {
         }
         sentCount = batch.count
         var program = programSender.program(of: batch)
+        // Where hashes stay inline, only this makes the leader stop at a read that must be sent in parts.
+        program.convertsHashes = programSender.keepsHashesInline
         if isBlocked(destination.slot), let route, let key = queue.first!.key {
             blocked!.prepare(&program, key: key, in: keyspace.database, at: route.location)
         }
@@ -179,8 +181,7 @@ final class ProgramLane {
             continues =
                 isOnRecords(first) && namesTable && isOnRecords(queue.first!)
             CommandReader.read(first.encoded) {
-                replay.run(
-                    $0, in: first.slot, on: keyspace.clientTable(named: $0[1])!.table.id, dispatch)
+                replay.run($0, in: first.slot, dispatch)
             }
         }
     }
@@ -188,7 +189,7 @@ final class ProgramLane {
     // MARK: Commands in parts
 
     /// Whether the command may run in parts: a hash command in database 0. A write may not if
-    /// hashes stay inline until they are converted to tables, since its later parts would not fit either.
+    /// hashes stay inline, since its later parts would not fit either.
     func mayDivide(_ id: CommandID) -> Bool {
         id.traits.target == .fields && keyspace.database.hasTables
             && !(id.spec.isWrite && programSender.keepsHashesInline)
@@ -375,9 +376,9 @@ final class ProgramLane {
     /// the map does not have the table yet. Fails the command if it cannot work on a table.
     private func awaitTable(_ destination: Destination) {
         guard queue.first!.acceptsTable else { return fail(ProgramSender.usesTable) }
-        let delay = namesTable ? .zero : CommandReplay.tablePollInterval
+        let delay = namesTable ? .zero : TableWaiter.pollInterval
         pipeline.schedule(after: delay, for: destination) { [unowned self] in
-            retry(destination, after: .conversionPending)
+            retry(destination, after: .tableIsBeingCreated)
         }
     }
 

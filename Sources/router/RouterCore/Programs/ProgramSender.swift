@@ -67,12 +67,11 @@ final class ProgramSender {
         (program.commands, program.scripts) = (batch.commands, batch.scripts)
         if !batch.pieces.isEmpty { program.transfer = batch.pieces.size }
         program.inlinedScriptBytes = batch.inlinedScriptBytes
-        program.convertsHashes = keepsHashesInline
         if batch.needsRules { connection.prepareScripts(of: &program) }
         return program
     }
 
-    /// Encodes a program, with the router's settings for large hashes in `database`, or in the selected database if
+    /// Encodes a program, with the way to store large hashes in `database`, or in the selected database if
     /// that is nil. `unchargedBytes` in the result is the number of bytes that quotas do not count. Throws if the
     /// program is too large.
     func encode(_ program: consuming Program, for database: DatabaseID? = nil) throws(DatabaseError)
@@ -158,12 +157,9 @@ final class ProgramSender {
 
     // MARK: Replies
 
-    /// Publishes the messages of a program that has committed, and schedules the conversion of its large hashes.
+    /// Publishes the messages of a program that has committed.
     func didCommit(_ result: ProgramResult) {
         router.sharding.count(result.shardingObstacles, in: keyspace.database)
-        for hash in result.largeHashes where evaluation.convertsByGrowth {
-            router.recordLargeHash(hash.key, isNew: hash.isNew, of: connection)
-        }
         for message in result.messages {
             router.publish(message, from: connection, isCommitted: true)
         }

@@ -18,9 +18,6 @@ final class StandaloneProgram {
         var command: [Bytes]
         var database: DatabaseID
         var isWrite: Bool
-        /// If true, the program fails with `refused`, and has no effect, unless the key is a hash that is stored in
-        /// pages.
-        var requiresPagedHash = false
     }
 
     private let router: Router
@@ -53,7 +50,6 @@ final class StandaloneProgram {
         let (request, destination, _) = running!
         var program = Program(version: .two)
         program.isTransaction = true
-        program.requiresPagedHash = request.requiresPagedHash
         CommandEncoder.append(request.command, to: &program.commands)
         let route = request.command[1].withUnsafeBytes {
             router.core.map.route(ofName: $0, in: request.database)

@@ -187,7 +187,7 @@ final class HubLink {
     private func createTable() {
         guard router.hasMap, !isCreatingTable, createAt <= now else { return }
         isCreatingTable = true
-        router.ensureTable(DatabaseID.zero.encodedTableName, isHash: false) { [unowned self] _ in
+        router.createDatabase(.zero) { [unowned self] _ in
             isCreatingTable = false
             router.tick()
             if keys == nil { createAt = now + Self.creationDelay }
@@ -249,7 +249,8 @@ final class HubLink {
         let limit = "\(HubQueue.weightMax >> 20) MiB of requests"
         return DatabaseError(
             .overloaded,
-            "user '\(user)' has used its share of the \(limit) that may wait for the pub/sub hub; try again")
+            "user '\(user)' has used its share of the \(limit) that may wait for the pub/sub hub; try again"
+        )
     }
 
     private static let timedOut = DatabaseError(

@@ -69,7 +69,7 @@ final class WindowGate {
     private func mustWait(for window: ProgramWindow) -> Bool {
         let deferred = pipeline.deferred
         // Waiting would discard what the command has learned for this run.
-        if deferred.isMapConfirmed || deferred.isHashFound || deferred.needsEvaluation {
+        if deferred.isMapConfirmed || deferred.needsEvaluation {
             return false
         }
         return window.freePlaces(now: router.now) == 0

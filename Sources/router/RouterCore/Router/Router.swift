@@ -52,7 +52,8 @@ public final class Router {
     /// For each table that the map lacks, the callers that wait for a controller to tell whether it was dropped.
     private var waiters: [TableID: [(DatabaseError?) -> Void]] = [:]
     private var creations:
-        [Bytes: [(objection: () -> DatabaseError?, completion: (DatabaseError?) -> Void)]] = [:]
+        [DatabaseID: [(objection: () -> DatabaseError?, completion: (DatabaseError?) -> Void)]] =
+            [:]
 
     private(set) lazy var hub = HubLink(router: self, memberID: name)
     private(set) lazy var subscribers = Subscribers(router: self)
@@ -71,7 +72,6 @@ public final class Router {
     var cursors: CursorTable
     /// The source of randomness for RANDOMKEY and HRANDFIELD.
     var generator: SeededRandom
-    var growth = HashGrowth()
     @exclusivity(unchecked) var links = LinkReporter()
     @exclusivity(unchecked) var sharding = ShardingSurvey()
     var scriptCache = ScriptCache()
@@ -432,28 +432,30 @@ public final class Router {
         }
     }
 
-    /// Has a controller create the table `name`, with the default options or, if `isHash`, from the inline hash of that
-    /// name. `then` gets the error, or nil on success. Concurrent callers share one request. While the request waits
+    /// Has a controller create the system table that stores the keys of `database`, unless it exists.
+    /// `then` gets the error, or nil on success. Concurrent callers share one request. While the request waits
     /// for a controller, it is withdrawn if every caller's `objection` returns an error. The audit log names the
     /// `origin` of the first caller, and the table counts for that caller's user.
-    func ensureTable(
-        _ name: Bytes, isHash: Bool, for origin: RequestOrigin? = nil,
+    func createDatabase(
+        _ database: DatabaseID, for origin: RequestOrigin? = nil,
         unless objection: @escaping () -> DatabaseError? = { nil },
         _ then: @escaping (DatabaseError?) -> Void
     ) {
-        guard creations[name] == nil else { return creations[name]!.append((objection, then)) }
-        creations[name] = [(objection, then)]
-        let text = String(decoding: name, as: UTF8.self)
+        guard creations[database] == nil else {
+            return creations[database]!.append((objection, then))
+        }
+        creations[database] = [(objection, then)]
         let create = TableRequest.create(
-            name: text, partitioning: .range, engine: .lsm, replicas: nil, splitPoints: [],
+            name: database.tableName, partitioning: .range, engine: .lsm, replicas: nil,
+            splitPoints: [],
             ifMissing: true)
         let sharedObjection: () -> DatabaseError? = { [unowned self] in
-            let objections = (creations[name] ?? []).map { $0.objection() }
+            let objections = (creations[database] ?? []).map { $0.objection() }
             return objections.contains(nil) ? nil : objections.first ?? nil
         }
-        host.request(isHash ? .grow(name: text) : create, for: origin, unless: sharedObjection) {
+        host.request(create, for: origin, unless: sharedObjection) {
             [unowned self] error in
-            for waiter in creations.removeValue(forKey: name) ?? [] { waiter.completion(error) }
+            for waiter in creations.removeValue(forKey: database) ?? [] { waiter.completion(error) }
         }
     }
 

@@ -14,7 +14,6 @@ public enum RouterEvent {
     /// of connections, or that did not log in.
     case connectionShareExceeded(user: String, SocketAddress)
     case outputLimitExceeded(DatabaseError, SocketAddress)
-    case hashNotConverted(DatabaseError)
     case subscriptionsEnded(clients: Int)
     case invalidMap(Revision)
     case slowRequest(SlowLog.Entry)

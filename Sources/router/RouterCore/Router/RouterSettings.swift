@@ -7,8 +7,6 @@ public struct RouterSettings: Sendable {
     /// Stale reads prefer the replicas in this zone.
     public var zone = ""
     public var clientsMax = 10_000
-    /// Whether a large hash is converted to a table even where it could be stored in pages.
-    public var convertsLargeHashes = false
     public var loginTimeout = Nanoseconds.seconds(10)
     /// The limit on the bytes of all clients' buffered commands, such as incomplete ones and those queued after MULTI.
     public var inputBytesMax = 512 << 20

@@ -225,17 +225,11 @@ extension Router {
         ]
     }
 
-    /// The lines of INFO commandstats: one per command and, for compatibility, one per `OperationClass`. A command
-    /// replaces the class of the same name, as GET does.
+    /// The lines of INFO commandstats: one for each command that has been called or rejected.
     fileprivate var commandInfo: [(String, String)] {
-        let kinds = OperationClass.allCases.map { (name: $0.name, totals: totals(of: $0)) }
-            .filter { $0.totals.calls > 0 }
-        let commands = CommandTable.ids
+        let lines = CommandTable.ids
             .map { (name: $0.definition.spec.name, totals: commandStatistics[$0]) }
-            .filter { name, totals in
-                totals.calls + totals.rejected > 0 || kinds.contains { $0.name == name }
-            }
-        let lines = commands + kinds.filter { CommandTable.find($0.name) == nil }
+            .filter { $0.totals.calls + $0.totals.rejected > 0 }
         return lines.map { name, totals in
             let took = totals.time.count / 1_000
             let average = fixedPoint(took * 100 / max(1, totals.calls), digits: 2)
@@ -245,16 +239,6 @@ extension Router {
                     + "rejected_calls=\(totals.rejected),failed_calls=\(totals.failed)"
             )
         }
-    }
-
-    /// Returns the call count, time, rejections and failures of one class of commands, from the same counters as the
-    /// router's metrics.
-    private func totals(of operation: OperationClass) -> CommandStatistics.Totals {
-        let calls = CommandResult.allCases.reduce(0) { $0 + statistics[operation, $1] }
-        let refused = statistics[operation, .invalid] + statistics[operation, .overloaded]
-        return CommandStatistics.Totals(
-            calls: calls, time: latencies(of: operation).sum, rejected: refused,
-            failed: calls - refused - statistics[operation, .ok])
     }
 
     fileprivate var errorInfo: [(String, String)] {

@@ -39,7 +39,6 @@ extension CommandTable {
 extension CommandID {
     fileprivate static let kvCreate = CommandTable.find("kv.create")!
     fileprivate static let kvDrop = CommandTable.find("kv.drop")!
-    static let kvDescribe = CommandTable.find("kv.describe")!
 }
 
 /// Runs KV.CREATE, KV.DROP, KV.DESCRIBE and KV.TABLES.
@@ -50,17 +49,14 @@ final class TableCommands {
     private let pipeline: Pipeline
     private let controllerRequests: ControllerRequests
     private let tableWaiter: TableWaiter
-    private let pagedHashTables: PagedHashTables
 
     init(
         _ connection: Connection, _ keyspace: Keyspace, _ pipeline: Pipeline,
-        _ controllerRequests: ControllerRequests, _ tableWaiter: TableWaiter,
-        _ pagedHashTables: PagedHashTables
+        _ controllerRequests: ControllerRequests, _ tableWaiter: TableWaiter
     ) {
         router = pipeline.router
         (self.connection, self.keyspace, self.pipeline) = (connection, keyspace, pipeline)
         (self.controllerRequests, self.tableWaiter) = (controllerRequests, tableWaiter)
-        self.pagedHashTables = pagedHashTables
     }
 
     fileprivate func listTables(_ command: ParsedCommand) {
@@ -199,7 +195,6 @@ final class TableCommands {
         }
         let partitioning: Partitioning =
             isHash ? .hash(virtualRanges: ranges ?? Partitioning.virtualRangesDefault) : .range
-        let name = command.bytes(1)
         ask(
             command, .kvCreate,
             .create(
@@ -207,12 +202,7 @@ final class TableCommands {
                 replicas: replicas, splitPoints: splits, ifMissing: ifMissing, acks: acks,
                 quorum: isRaftGroup ? nil : options)
         ) { [unowned self] slot, error in
-            guard let error, error.code == .tableExists, ifMissing else {
-                return pipeline.complete(slot, as: .table, error.map(pipeline.failure(ofCreation:)))
-            }
-            pagedHashTables.find(name, slot: slot, otherwise: error) { [unowned self] in
-                pipeline.complete(slot, as: .table, $0)
-            }
+            pipeline.complete(slot, as: .table, error.map(pipeline.failure(ofCreation:)))
         }
     }
 
@@ -223,14 +213,8 @@ final class TableCommands {
     fileprivate func dropOne(_ command: ParsedCommand) {
         guard keyspace.database.hasTables else { return pipeline.reply(.needsDatabaseZero) }
         guard !ClusterMap.isOfSystem(command[1]) else { return pipeline.reply(Self.noSuchTable) }
-        let name = command.bytes(1)
         ask(command, .kvDrop, .drop(name: command.text(1))) { [unowned self] slot, error in
-            guard let error, error.code == .tableNotFound else {
-                return pipeline.complete(slot, as: .table, error.map(pipeline.failure(ofRequest:)))
-            }
-            pagedHashTables.drop(name, slot: slot, otherwise: error) { [unowned self] in
-                pipeline.complete(slot, as: .table, $0)
-            }
+            pipeline.complete(slot, as: .table, error.map(pipeline.failure(ofRequest:)))
         }
     }
 
@@ -255,28 +239,14 @@ final class TableCommands {
         if let named = keyspace.clientTable(named: command[1]) {
             return pipeline.reply { $0.describe(named) }
         }
-        let mayBeHash = pagedHashTables.mayExist(command[1])
-        if mayBeHash, !pipeline.replies.ring.isEmpty {
-            return pipeline.postpone(command, .waitingForEarlier)
-        }
         guard pipeline.isMapConfirmed else { return tableWaiter.confirmMap(command) }
-        guard mayBeHash, let keys = router.core.map.table(of: .zero) else {
-            return pipeline.reply(Self.noSuchTable)
-        }
-        pipeline.postpone(command, .working)
-        let (name, slot) = (command.text(1), pipeline.openSlot(.kvDescribe))
-        pagedHashTables.find(command.bytes(1), slot: slot, otherwise: Self.noSuchTable) {
-            [unowned self] error in
-            pipeline.complete(slot, as: .other, error) { $0.describe(keys, forHash: name) }
-        }
+        pipeline.reply(Self.noSuchTable)
     }
 }
 
 extension RESPWriter {
-    /// Writes the reply to KV.DESCRIBE for the table `named`. If `hash` is set, the reply describes the paged hash of
-    /// that name, with the properties of `named`, the table that stores it.
-    fileprivate mutating func describe(_ named: ClusterMap.NamedTable, forHash hash: String? = nil)
-    {
+    /// Writes the reply to KV.DESCRIBE for the table `named`.
+    fileprivate mutating func describe(_ named: ClusterMap.NamedTable) {
         var groups: [GroupID] = []
         named.index.forEachLocation { groups.append($0.group) }
         groups.sort()
@@ -285,10 +255,9 @@ extension RESPWriter {
         let table = named.table
         let wasSwapped = table.renamedAt != 0
         map(
-            pairs: (wasSwapped ? 9 : 8) + (hash == nil ? 0 : 1)
-                + (table.quorum == nil ? 1 : QuorumPolicy.pairCount))
+            pairs: (wasSwapped ? 9 : 8) + (table.quorum == nil ? 1 : QuorumPolicy.pairCount))
         bulk("name")
-        bulk(hash ?? table.name)
+        bulk(table.name)
         bulk("id")
         integer(Int64(table.id.rawValue))
         bulk("partition")
@@ -317,10 +286,6 @@ extension RESPWriter {
         if wasSwapped {
             bulk("swapped-at")
             integer(Int64(clamping: table.renamedAt))
-        }
-        if hash != nil {
-            bulk("stored-in")
-            bulk(table.name)
         }
     }
 }

@@ -24,7 +24,6 @@ public final class ClientSession {
     private let evaluation: EvaluationPolicy
     private let controllerRequests: ControllerRequests
     private let tableWaiter: TableWaiter
-    private let replay: CommandReplay
     private let multiKey: MultiKeyExecutor
     private let dispatcher: CommandDispatcher
     private let windowGate: WindowGate
@@ -32,8 +31,7 @@ public final class ClientSession {
     private(set) lazy var memoryCommands = MemoryCommands(
         keyspace, pipeline, executors.scans, executors.standalone, dispatcher)
     private(set) lazy var tableCommands = TableCommands(
-        connection, keyspace, pipeline, controllerRequests, tableWaiter,
-        PagedHashTables(connection, keyspace, evaluation, executors.standalone))
+        connection, keyspace, pipeline, controllerRequests, tableWaiter)
 
     private var reader = CommandReader()
     // These never call back into the session, so accesses cannot overlap.
@@ -55,22 +53,22 @@ public final class ClientSession {
         evaluation = EvaluationPolicy(keyspace, transaction, pipeline)
         controllerRequests = ControllerRequests(connection, pipeline)
         tableWaiter = TableWaiter(
-            connection, keyspace, transaction, pipeline, evaluation, controllerRequests)
+            connection, keyspace, transaction, pipeline, controllerRequests)
         let quorum = QuorumSender(pipeline, usage)
         let sender = OperationSender(keyspace, transaction, pipeline, usage, quorum)
         let droppedTables = DroppedTables(keyspace, pipeline, sender)
         let collector = ReplyCollector(transaction, pipeline, droppedTables)
-        replay = CommandReplay(keyspace, pipeline)
+        let replay = CommandReplay(pipeline)
         executors = LazyExecutors(
             keyspace, transaction, pipeline, usage, evaluation, controllerRequests, tableWaiter,
-            sender, droppedTables, collector, replay)
+            sender, droppedTables, replay)
         multiKey = MultiKeyExecutor(
             connection, keyspace, transaction, pipeline, usage, sender, collector)
         let keys = KeyExecutor(
             connection, keyspace, transaction, pipeline, controllerRequests, tableWaiter, sender,
             collector, replay, multiKey, executors)
         let hashes = HashExecutor(
-            keyspace, transaction, pipeline, evaluation, tableWaiter, sender, collector, executors)
+            keyspace, pipeline, tableWaiter, sender, collector, executors)
         let records = RecordExecutor(
             keyspace, transaction, pipeline, evaluation, tableWaiter, quorum, sender, collector,
             executors)
@@ -79,7 +77,7 @@ public final class ClientSession {
             connection, keyspace, transaction, pipeline, evaluation, tableWaiter, replay, multiKey,
             keys, hashes, records, executors)
         responses = ResponseHandler(
-            transaction, pipeline, usage, droppedTables, collector, replay, multiKey,
+            transaction, pipeline, usage, droppedTables, collector, tableWaiter, multiKey,
             executors)
     }
 
@@ -247,7 +245,6 @@ public final class ClientSession {
     /// deferred command and the buffered commands, and resumes reading.
     func resume() {
         guard pipeline.beginResume() else { return }
-        if replay.isPending { replay.runPending { dispatch($0, $1) } }
         executors.existing.programs?.send { dispatch($0, $1) }
         executors.existing.evaluator?.send()
         if pipeline.mode != .open { updateReading() }
@@ -298,7 +295,6 @@ public final class ClientSession {
         let hasServed = pipeline.beginFlush()
         guard !pipeline.isClosed else { return }
         invariant(violatedInvariant == nil, violatedInvariant!)
-        replay.releaseIfAnswered()
         windowGate.releaseAnswered()
         if hasServed { connection.authentication.recordRequest() }
         // Not after AUTH, PING and other commands that precede a request, and not in the middle of a pipeline.
@@ -386,7 +382,7 @@ public final class ClientSession {
         reader.discard()
         _ = heldInput.take()
         setInputShare(InputBudget.Share())
-        guard pipeline.mode == .open, replay.isEmpty, multiKey.isEmpty,
+        guard pipeline.mode == .open, multiKey.isEmpty,
             executors.existing.programs?.isEmpty ?? true
         else {
             return pipeline.disconnect()

@@ -2,6 +2,7 @@
 
 import KVBase
 import RESP
+import ShardCore
 
 struct DeferredCommand {
     private static let attemptsMax = 3
@@ -13,13 +14,11 @@ struct DeferredCommand {
     /// Whether the map was confirmed to be current for the command's next run, so that a table that the map lacks is
     /// known not to exist.
     private(set) var isMapConfirmed = false
-    /// Whether the command's first key was found to be a hash, which its next run may rely on.
-    private(set) var isHashFound = false
     /// Whether the command has found that its key is a paged hash, so that its next run must be a program on the
     /// leader.
     private(set) var needsEvaluation = false
-    /// The table that the command last asked to have created, and how many times it did.
-    private var table: Bytes = []
+    /// The database that the command last asked to have created, and how many times it did.
+    private var database = DatabaseID.zero
     private var attempts = 0
 
     var isEmpty: Bool { command.isEmpty }
@@ -35,13 +34,12 @@ struct DeferredCommand {
 
     mutating func beginWait(now: Instant) { waitingSince = waitingSince ?? now }
     mutating func confirmMap() { isMapConfirmed = true }
-    mutating func learn(isHash: Bool) { isHashFound = isHash }
     mutating func requireEvaluation() { needsEvaluation = true }
 
-    /// Counts the command's request to create the table `name`. Returns false, and resets the count, if it has already
-    /// made `attemptsMax` consecutive requests for that table.
-    mutating func attemptCreation(of name: Bytes) -> Bool {
-        if name != table { (table, attempts) = (name, 0) }
+    /// Counts the command's request to create `database`. Returns false, and resets the count, if it has already
+    /// made `attemptsMax` consecutive requests for it.
+    mutating func attemptCreation(of database: DatabaseID) -> Bool {
+        if database != self.database { (self.database, attempts) = (database, 0) }
         attempts += 1
         if attempts <= Self.attemptsMax { return true }
         resetAttempts()
@@ -63,7 +61,7 @@ struct DeferredCommand {
     /// Clears what was learned about the map and the key, after the deferred command has run again. Those facts are
     /// valid for one run only, even if that run deferred the command once more.
     mutating func endRun() {
-        (isMapConfirmed, isHashFound, needsEvaluation) = (false, false, false)
+        (isMapConfirmed, needsEvaluation) = (false, false)
         if isEmpty { waitingSince = nil }
     }
 }

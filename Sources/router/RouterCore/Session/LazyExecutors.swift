@@ -15,7 +15,6 @@ final class LazyExecutors {
         var databases: DatabaseCommands?
         var exchange: ExchangeExecutor?
         var dividedBlock: DividedBlockExecutor?
-        var inlineHashes: InlineHashExecutor?
     }
 
     private let connection: Connection
@@ -28,7 +27,6 @@ final class LazyExecutors {
     private let tableWaiter: TableWaiter
     private let sender: OperationSender
     private let droppedTables: DroppedTables
-    private let collector: ReplyCollector
     private let replay: CommandReplay
 
     @exclusivity(unchecked) private(set) var existing = Existing()
@@ -37,14 +35,14 @@ final class LazyExecutors {
         _ keyspace: Keyspace, _ transaction: ClientTransaction, _ pipeline: Pipeline,
         _ usage: UsageRecorder, _ evaluation: EvaluationPolicy,
         _ controllerRequests: ControllerRequests, _ tableWaiter: TableWaiter,
-        _ sender: OperationSender, _ droppedTables: DroppedTables, _ collector: ReplyCollector,
+        _ sender: OperationSender, _ droppedTables: DroppedTables,
         _ replay: CommandReplay
     ) {
         (connection, self.keyspace, self.transaction) = (pipeline.connection, keyspace, transaction)
         (self.pipeline, self.usage, self.evaluation) = (pipeline, usage, evaluation)
         (self.controllerRequests, self.tableWaiter) = (controllerRequests, tableWaiter)
         (self.sender, self.droppedTables) = (sender, droppedTables)
-        (self.collector, self.replay) = (collector, replay)
+        self.replay = replay
     }
 
     /// Makes the executors forget their commands in flight. Call when a command that runs alone is aborted or
@@ -87,28 +85,12 @@ final class LazyExecutors {
         DividedBlockExecutor(connection, transaction, pipeline, sender, plans),
         in: &existing.dividedBlock)
 
-    /// The executor for new commands. Responses go to `existing.inlineHashes`, since they may follow an upgrade.
-    var inlineHashes: InlineHashExecutor {
-        invariant(
-            !evaluation.evaluatesAllHashes, "a hash that is not a table must run as a program")
-        return inlineRecords
-    }
-
-    /// The same executor for `KV.` writes, which need it at every format version if the hash cannot get pages.
-    var inlineRecords: InlineHashExecutor {
-        existing.inlineHashes
-            ?? store(
-                InlineHashExecutor(
-                    keyspace, transaction, pipeline, evaluation, tableWaiter, sender, replay),
-                in: &existing.inlineHashes)
-    }
-
     // These two serve every command of some connections, and `lazy` would add an exclusivity check to each.
 
     var programs: ProgramExecutor {
         if let programs = existing.programs { return programs }
         let programs = ProgramExecutor(
-            connection, keyspace, transaction, pipeline, usage, evaluation, tableWaiter, replay,
+            connection, keyspace, transaction, pipeline, usage, tableWaiter, replay,
             scripts, programSender,
             evaluator)
         return store(programs, in: &existing.programs)

@@ -47,7 +47,7 @@ final class Pipeline {
     @exclusivity(unchecked) var scanSlot: UInt32?
     /// Whether the oldest command's reply is only partly written, and continues in the next turn.
     @exclusivity(unchecked) var hasPartialReply = false
-    @exclusivity(unchecked) var hasPendingReplays = false
+    /// Whether programs have a reply slot, and wait for the end of the turn to be sent.
     @exclusivity(unchecked) var hasPendingPrograms = false
     /// The size of the values that have arrived for replies that are not yet complete.
     @exclusivity(unchecked) var collectedBytes = 0
@@ -64,16 +64,12 @@ final class Pipeline {
         deadline = PipelineDeadline(now: connection.router.now)
     }
 
-    /// Whether replayed commands or programs have a reply slot, and wait for the end of the turn to be sent.
-    private var hasPendingCommands: Bool { hasPendingReplays || hasPendingPrograms }
-
     var mode: Mode { lifecycle.mode }
     var isClosed: Bool { lifecycle.isClosed }
     /// Whether the connection has closed, or is about to without sending anything more.
     var isDisconnected: Bool { lifecycle.isClosed || lifecycle.isDisconnected }
     var version: RESPVersion { replies.version }
     var isMapConfirmed: Bool { deferred.isMapConfirmed }
-    var isHashFound: Bool { deferred.isHashFound }
 
     /// Whether no more input is read: the client has closed the connection or only its sending side, which look the
     /// same, or the router is stopping.
@@ -222,7 +218,7 @@ final class Pipeline {
         recorder.didFinish(id, opened: opened, isError: error != nil)
         guard isReady else { return }
         scheduleFlush()
-        if mode != .open || hasPendingCommands { maybeResume() }
+        if mode != .open || hasPendingPrograms { maybeResume() }
     }
 
     /// Counts a command that has ended, and replies with `error`, or else with what `success` writes.
@@ -409,7 +405,7 @@ final class Pipeline {
 
     /// Schedules the session to resume if its wait is over. Call when slots have finished.
     func maybeResume() {
-        if hasPendingCommands { markResumable() }
+        if hasPendingPrograms { markResumable() }
         switch mode {
         case .waitingForEarlier where replies.ring.isEmpty: markResumable()
         case .congested where FlowControl.hasSpace(replies): markResumable()

@@ -8,8 +8,8 @@ struct ReplyRing: Sendable {
     struct Slot: Sendable {
         /// The raw value of the command's `CommandID`.
         var kind: UInt16
-        /// Whether `CommandReplay` keeps a copy of the command, to run it again if its key has become a table.
-        var isRetained = false
+        /// Whether the command is a KV.PUT that was sent as an update of an inline hash.
+        var updatesInlineHash = false
         /// Whether quotas ignore the command because it is blocked, as BLPOP can be. It has been charged once, and its
         /// waits and futile attempts cost nothing more.
         var isExemptFromQuotas = false
@@ -94,7 +94,7 @@ struct ReplyRing: Sendable {
         let index = index(serial)
         slots[index].remaining = UInt32(remaining)
         slots[index].tally = 0
-        slots[index].isRetained = false
+        slots[index].updatesInlineHash = false
     }
 
     /// Whether the slot is the oldest, so that its reply can go straight out.

@@ -24,15 +24,11 @@ final class ClientTransaction {
     /// Whether the transaction is too large for a `TransactionPlan`, so that EXEC tries to run it as a program.
     @exclusivity(unchecked) var exceedsPlan = false
     /// Why the transaction failed as a program that could give hashes pages, so that EXEC now keeps them inline.
-    @exclusivity(unchecked) private(set) var evaluationFailure: EvaluationFailure?
-    /// The size limit that the transaction has exceeded as a program with inline hashes. EXEC then sends plain
-    /// operations, whose limits count neither the log entry of the effects nor the encoded replies.
-    @exclusivity(unchecked) var programOverflow: DatabaseError?
+    @exclusivity(unchecked) var evaluationFailure: DatabaseError?
     /// The plan under construction while EXEC runs the queued commands; nil at other times.
     @exclusivity(unchecked) private var draft: TransactionPlan?
     /// The operations of the last plan, which say where their responses belong.
     @exclusivity(unchecked) private(set) var steps: [TransactionPlan.Step] = []
-    @exclusivity(unchecked) var tables = TableRequests()
     @exclusivity(unchecked) var charges = TransactionCharges()
     @exclusivity(unchecked) private(set) var watched: [WatchedKey] = []
     @exclusivity(unchecked) private var failedWatches = FailedWatches()
@@ -48,9 +44,9 @@ final class ClientTransaction {
     func reset() {
         invariant(!isPlanning)
         (isOpen, commands, count, isRefused, evaluationFailure) = (false, [], 0, false, nil)
-        (steps, tables, charges) = ([], TableRequests(), TransactionCharges())
+        (steps, charges) = ([], TransactionCharges())
         (watched, failedWatches, exceedsPlan) = ([], FailedWatches(), false)
-        (headByteCount, overflow, programOverflow) = (0, TransactionOverflow(), nil)
+        (headByteCount, overflow) = (0, TransactionOverflow())
     }
 
     // MARK: Queueing
@@ -141,11 +137,9 @@ final class ClientTransaction {
         return plan
     }
 
-    /// Starts to collect the commands' operations in `plan`. If a request to create a table interrupted the previous
-    /// attempt, `foundHash` tells whether the table's name turned out to belong to a hash.
-    func beginPlan(_ plan: TransactionPlan, foundHash: Bool) {
+    /// Starts to collect the commands' operations in `plan`.
+    func beginPlan(_ plan: TransactionPlan) {
         invariant(isOpen && !isRefused && !isPlanning)
-        tables.endRequest(foundHash: foundHash)
         charges.beginPlan()
         draft = plan
     }
@@ -163,11 +157,6 @@ final class ClientTransaction {
             for: destination)
     }
 
-    /// Returns the encoded size, in bytes, of the `updateKey` operations planned so far for the key `name`.
-    func updateBytes(of name: UnsafeRawBufferPointer) -> Int { draft?.updateBytes(of: name) ?? 0 }
-
-    func setEvaluationFailure(_ failure: EvaluationFailure?) { evaluationFailure = failure }
-
     /// Interrupts planning at the end of a turn, and returns the unfinished plan, to be passed to `resumePlan`.
     func suspendPlan() -> TransactionPlan { draft.take()! }
 
@@ -179,43 +168,6 @@ final class ClientTransaction {
     func endPlan() -> TransactionPlan? {
         steps = draft?.steps ?? []
         return draft.take()
-    }
-}
-
-struct EvaluationFailure {
-    let error: DatabaseError
-    /// Whether running the program again would not help, so that `error` is the reply if the transaction cannot
-    /// run with inline hashes either.
-    let isFinal: Bool
-}
-
-/// The tables that one EXEC has asked a controller to create, and which of those names turned out to be hashes. EXEC
-/// plans all commands again after each answer, so answers are kept per name.
-struct TableRequests {
-    private static let attemptsMax = 4
-
-    private var attempts: [Bytes: Int] = [:]
-    private var hashes: Set<Bytes> = []
-    private var pending: Bytes?
-
-    func isHash(_ name: Bytes) -> Bool { hashes.contains(name) }
-
-    /// Counts a request to create the table `name`. Returns false after too many requests for that name.
-    mutating func beginRequest(for name: Bytes) -> Bool {
-        pending = name
-        attempts[name, default: 0] += 1
-        return attempts[name]! <= Self.attemptsMax
-    }
-
-    mutating func cancelRequest() {
-        if let name = pending.take() { attempts[name]! -= 1 }
-    }
-
-    mutating func resetAttempts(for name: Bytes) { attempts[name]? = 0 }
-
-    mutating func endRequest(foundHash: Bool) {
-        guard let name = pending.take() else { return }
-        if foundHash { hashes.insert(name) } else { hashes.remove(name) }
     }
 }
 

@@ -34,8 +34,6 @@ final class TransactionEvaluator {
         var messageSlots: [UInt32] = []
         /// The shards of the keys. Empty if the need is `required`, since a script may use any key of its one shard.
         var shards = TransactionShards()
-        /// The estimated bytes that the commands write to each hash that could become a table.
-        var writtenBytes: [Bytes: Int] = [:]
         /// See `Program.sequencerPlaceholder`. It is set once a `KV.` command needs it.
         var placeholder: Sequencer?
         /// The plan in which the program travels; nil if it is sent alone.
@@ -141,13 +139,6 @@ final class TransactionEvaluator {
         pending!.shards.add(key, at: route)
     }
 
-    /// Counts a write of `byteCount` bytes to the hash `name`, and returns the total of the transaction's writes to it.
-    func addWrite(of byteCount: Int, to name: UnsafeRawBufferPointer) -> Int {
-        let name = Bytes(name)
-        pending!.writtenBytes[name, default: 0] += byteCount
-        return pending!.writtenBytes[name]!
-    }
-
     func publish(_ command: ParsedCommand, _ id: CommandID) {
         let slot = pipeline.openSlot(id)
         pending!.messageSlots.append(slot)
@@ -188,17 +179,13 @@ final class TransactionEvaluator {
         guard batch.count == pending.commands.count else { throw ProgramSender.tooLarge }
         var program = programSender.program(of: batch)
         program.isTransaction = true
-        program.requiresPagedHash = pending.need == .records && !pending.keepsHashesInline
         (program.otherShards, program.sequencerPlaceholder) = (
             pending.shards.others, pending.placeholder
         )
-        if pending.need == .required {
-            // Such a transaction cannot use a table, so it must not turn its hashes into tables.
-            program.convertsHashes = false
-        } else {
+        if pending.need != .required {
             program.tableNames = pending.tableNames
-            // A write that overflows its hash here lacks only pages or a table, so the program must not commit without
-            // it. If the transaction fits a plan, it is then sent as one.
+            // A second attempt must not commit without the write that failed the first, nor a bulk load without some
+            // of its writes.
             program.abortsOnOverflow =
                 pending.keepsHashesInline
                 && (transaction.exceedsPlan || transaction.evaluationFailure != nil)
@@ -276,8 +263,7 @@ final class TransactionEvaluator {
                 }
                 try commit(result, isLarge: isLarge, planned: responses, to: receiver)
             case .conflict: pipeline.abortTransaction(nil)
-            // The leader refuses a transaction that has no paged hash, or spans shards. Either may have changed since.
-            case .failed(let error): didFail(error, isFinal: error.code != .refused)
+            case .failed(let error): didFail(error)
             case .claimed(let table): resolveClaim(of: table, destination)
             case .blocked: throw ProgramSender.invalidReplyCount
             }
@@ -341,18 +327,16 @@ final class TransactionEvaluator {
         (unwritten, pipeline.fetchedBytes) = ([], 0)
     }
 
-    /// Handles a program that failed without effect. Unless the transaction requires a program, EXEC runs again with
-    /// its hashes inline, or as plain operations if they already were and it exceeded a size limit. `isFinal` means that
-    /// trying pages again would not help.
-    private func didFail(_ error: DatabaseError, isFinal: Bool = true) {
-        guard need != .required else { return pipeline.abortTransaction(error) }
-        if !pending!.keepsHashesInline, need == .records || !transaction.exceedsPlan {
-            transaction.setEvaluationFailure(EvaluationFailure(error: error, isFinal: isFinal))
-        } else if error.code == .tooLarge, !transaction.exceedsPlan {
-            transaction.programOverflow = error
-        } else {
-            return pipeline.abortTransaction(error)
+    /// Handles a program that failed without effect. If it could give hashes pages, EXEC runs again with its hashes
+    /// inline, unless the transaction requires a program or exceeds a plan.
+    private func didFail(_ error: DatabaseError) {
+        guard need != .required, !pending!.keepsHashesInline, !transaction.exceedsPlan else {
+            // The limit of an inline hash is not the cause if the attempt with pages exceeded another one.
+            let first = transaction.evaluationFailure
+            return pipeline.abortTransaction(
+                error.code == .tooLarge && first?.code == .tooLarge ? first : error)
         }
+        transaction.evaluationFailure = error
         pipeline.dropSlots()
         pipeline.proceed()
     }
@@ -370,7 +354,7 @@ final class TransactionEvaluator {
             switch claim {
             case .table where need == .required:
                 pipeline.abortTransaction(ProgramSender.usesTable)
-            case .table: tableWaiter.awaitTableOfHash(table)
+            case .table: tableWaiter.startOver(with: table)
             case .dropped: retry(destination, after: .tableIsBeingDropped)
             case .unknown(let error): pipeline.abortTransaction(error)
             }

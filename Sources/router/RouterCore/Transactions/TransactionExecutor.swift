@@ -186,7 +186,7 @@ final class TransactionExecutor {
         }
         pipeline.postpone(command, .working)
         let slot = pipeline.openSlot(.exec)
-        transaction.beginPlan(watches, foundHash: pipeline.isHashFound)
+        transaction.beginPlan(watches)
         if let need { evaluator.begin(slot, need) }
         guard plan(transaction.commands, byteCount: transaction.headByteCount, run) else { return }
         guard transaction.overflow.isEmpty else {
@@ -271,13 +271,10 @@ final class TransactionExecutor {
         switch response.error {
         case nil: break
         case .staleEpoch: return pipeline.startOver()
-        case .isTable: return tableWaiter.awaitTableOfHash(response.databaseError?.table ?? .none)
+        case .isTable: return tableWaiter.startOver(with: response.databaseError?.table ?? .none)
         case .conditionFailed:
             // A watched key has changed, or the condition of a write has failed.
             return pipeline.abortTransaction(nil)
-        case .hasPages:
-            guard let error = evaluation.planDidMeetPagedHash() else { return pipeline.startOver() }
-            return pipeline.abortTransaction(error)
         default: return pipeline.abortTransaction(response.databaseError)
         }
         do throws(DatabaseError) {

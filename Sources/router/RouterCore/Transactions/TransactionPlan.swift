@@ -59,8 +59,6 @@ struct TransactionPlan: Sendable {
     private var watched: [Watched] = []
     private var watchedKeys: Bytes = []
     private var operations = ByteWriter()
-    /// The encoded size, in bytes, of the `updateKey` operations on each key.
-    private var updateBytes: [Bytes: Int] = [:]
 
     /// Makes the plan conditional on the record still having this sequencer, or being absent if that is `.zero`.
     mutating func watch(
@@ -99,15 +97,7 @@ struct TransactionPlan: Sendable {
             Step(
                 destination: destination, route: route, isWrite: code.isWrite,
                 bytes: start..<operations.count, key: keyEnd - key.count..<keyEnd))
-        if code == .updateKey, obstacle == nil {
-            updateBytes[Bytes(key), default: 0] += value.count
-        }
         checkSize()
-    }
-
-    /// Returns the encoded size, in bytes, of the plan's `updateKey` operations on the key `name`.
-    func updateBytes(of name: UnsafeRawBufferPointer) -> Int {
-        updateBytes[Bytes(name)] ?? 0
     }
 
     /// Encodes the plan as the value of a `transact` operation. Precondition: there is no obstacle.

@@ -67,14 +67,14 @@ final class PasswordChecks {
     {
         let attempt = LoginGate.Attempt(
             code: code(of: password, secret, source.user), source: source)
-        let texts: [Bytes]? = if case .texts(let texts) = secret { texts } else { nil }
-        switch gate.admit(attempt, isPlainText: texts != nil, waiter: waiter, now: loop.now) {
+        let text: Bytes? = if case .text(let text) = secret { text } else { nil }
+        switch gate.admit(attempt, isPlainText: text != nil, waiter: waiter, now: loop.now) {
         case .accept(let match): return .accepted(match: match)
         case .overloaded: return .overloaded
         case .joined: break
         case .refuse(let delay): refuse(waiter, after: delay)
         case .compareNow:
-            let match = Self.match(password, in: texts ?? [])
+            let match = text.flatMap { Self.match(password, $0) }
             gate.record(attempt, match: match, now: loop.now)
             if let match { return .accepted(match: match) }
             refuse(waiter, after: verifyDuration)
@@ -104,8 +104,8 @@ final class PasswordChecks {
         case .verifiers:
             verifications.append(verification)
             if !busy.contains(verification.source) { startNext() }
-        case .texts(let texts):
-            finish(verification, match: Self.match(verification.password, in: texts))
+        case .text(let text):
+            finish(verification, match: Self.match(verification.password, text))
         case .none:
             loop.schedule(after: verifyDuration) { [weak self] in
                 self?.finish(verification, match: nil)
@@ -113,9 +113,9 @@ final class PasswordChecks {
         }
     }
 
-    /// Returns the text that equals the password. It compares all of them, so that timing does not reveal which.
-    private static func match(_ password: Bytes, in texts: [Bytes]) -> Bytes? {
-        texts.filter { SecureBytes.areEqual(password, $0) }.first
+    /// Returns `text` if it equals the password, in a time that does not reveal where they differ.
+    private static func match(_ password: Bytes, _ text: Bytes) -> Bytes? {
+        SecureBytes.areEqual(password, text) ? text : nil
     }
 
     private func startNext() {

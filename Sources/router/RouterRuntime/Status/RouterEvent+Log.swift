@@ -32,8 +32,6 @@ extension RouterEvent {
                 [LogField("user", user), LogField("address", address)])
         case .outputLimitExceeded(let error, let address):
             log.warning("client \(address) closed: \(error.message)")
-        case .hashNotConverted(let error):
-            log.warning("cannot convert a large inline hash to a table: \(error.message)")
         case .subscriptionsEnded(let clients):
             log.notice(
                 "closing subscribers: the pub/sub hub changed, was lost, or dropped their subscriptions",
