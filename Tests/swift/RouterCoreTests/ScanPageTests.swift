@@ -228,16 +228,16 @@ import Testing
     @Test func aScanContinuesThroughAnUpgradeUnlessItsCursorWasRounded() {
         // The cursor of release 0.5 for the position "ab".
         let long: UInt64 = 1 << 52 + 1 + 2 * 79
-        for version in [FormatVersion.seventh, .eighth] {
+        for version in [FormatVersion.lowest, .eighth] {
             #expect(ScanCursor.steps(of: long, at: version) == [.byte(97), .byte(98)])
         }
-        #expect(ScanCursor.steps(of: long / 100 * 100, at: .seventh) != nil)
+        #expect(ScanCursor.steps(of: long / 100 * 100, at: .lowest) != nil)
         #expect(ScanCursor.steps(of: long / 100 * 100, at: .eighth) == nil)
         // Such a number can be a cursor that is local to a router of release 0.5.
-        #expect(ScanCursor.steps(of: ScanCursor.numbers.lowerBound + 1, at: .seventh) == nil)
+        #expect(ScanCursor.steps(of: ScanCursor.numbers.lowerBound + 1, at: .lowest) == nil)
     }
 
-    @Test(arguments: [FormatVersion.seventh, .eighth])
+    @Test(arguments: [FormatVersion.lowest, .eighth])
     func aCursorKeepsItsSteps(version: FormatVersion) {
         var random = SeededRandom(seed: 1)
         for _ in 0..<500 {
@@ -261,7 +261,7 @@ import Testing
             #expect(ScanCursor.steps(of: cursor.number, at: version) == steps)
         }
         // Any number leads somewhere or nowhere, and ends no process.
-        let range = version == .seventh ? ScanCursor.longNumbers : ScanCursor.numbers
+        let range = version == .lowest ? ScanCursor.longNumbers : ScanCursor.numbers
         for _ in 0..<5_000 {
             let number = range.lowerBound + random.below(UInt64(range.count))
             _ = ScanCursor.steps(of: number, at: version)

@@ -26,7 +26,7 @@ import Testing
         switch book.claim(name) {
         case .accepted(let account): "welcome \(account.name)\(account.isFree ? " free" : "")"
         case .password(.verifiers, let account): "verifier \(account.name)"
-        case .password(.texts, let account): "setting \(account.name)"
+        case .password(.text, let account): "setting \(account.name)"
         case .password(.none, _): "impossible"
         case .unknownUser: "nobody"
         }
@@ -37,7 +37,7 @@ import Testing
         #expect(open.anonymousAccount?.isFree == true)
         #expect(claim(open, "default") == "welcome default free")
         #expect(claim(open, "whoever") == "welcome default free")
-        let closed = AccessPolicy(ownPasswords: [[1]])
+        let closed = AccessPolicy(ownPassword: [1])
         #expect(closed.anonymousAccount == nil && closed.formerAnonymousAccount?.isFree == true)
         #expect(claim(closed, "default") == "setting default")
         #expect(claim(closed, "whoever") == "nobody")
@@ -58,13 +58,13 @@ import Testing
         #expect(required.anonymousAccount == nil && required.formerAnonymousAccount == nil)
         #expect(claim(required, "whoever") == "nobody" && claim(required, "default") == "nobody")
         #expect(
-            claim(AccessPolicy(state(.require, [app]), ownPasswords: [[1]]), "default")
+            claim(AccessPolicy(state(.require, [app]), ownPassword: [1]), "default")
                 == "setting default")
     }
 
     @Test func aUserCalledDefaultIsWhoeverNamesNone() {
         let user = User(name: "default", rules: rules)
-        var book = AccessPolicy(state(.accept, [user]), ownPasswords: [[1]])
+        var book = AccessPolicy(state(.accept, [user]), ownPassword: [1])
         #expect(book.anonymousAccount?.isUser == true && book.anonymousAccount?.isFree == false)
         #expect(claim(book, "default") == "welcome default")
         #expect(claim(book, "whoever") == "nobody")

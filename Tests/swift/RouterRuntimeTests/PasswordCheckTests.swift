@@ -68,7 +68,7 @@ import Testing
         func record(_ name: String, _ password: String, from host: String) {
             answers.wanted += 1
             _ = checks.check(
-                Bytes(password.utf8), .texts([Bytes("right".utf8)]),
+                Bytes(password.utf8), .text(Bytes("right".utf8)),
                 from: PasswordChecks.Source(user: "anna", host: host),
                 PasswordChecks.Waiter(isWaiting: { true }) { [answers, loop] match in
                     order.append("\(name) \(match != nil)")
@@ -116,7 +116,7 @@ import Testing
         -> PasswordChecks.Verdict
     {
         checks.check(
-            Bytes(password.utf8), user == "anna" ? .texts([Bytes("right".utf8)]) : .none,
+            Bytes(password.utf8), user == "anna" ? .text(Bytes("right".utf8)) : .none,
             from: .init(user: user, host: host), .init(isWaiting: { false }) { _ in })
     }
 

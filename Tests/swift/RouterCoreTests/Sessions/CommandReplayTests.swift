@@ -8,7 +8,7 @@ import Testing
 @Suite struct CommandReplayTests {
     @Test(arguments: 1...UInt64(20))
     func aPipelineIsReplayedInOrder(seed: UInt64) {
-        let host = TestHost.withInlineHashes(seed: seed)
+        let host = TestHost.withPrograms(seed: seed)
         let client = host.connect()
         host.claim("h:1")
         client.send([
@@ -24,7 +24,7 @@ import Testing
     }
 
     @Test func theNameOfADroppedTableIsFree() {
-        let host = TestHost.withInlineHashes()
+        let host = TestHost.withPrograms()
         let client = host.connect()
         host.claim("h:1", isDropped: true)
         client.send(["HGETALL h:1", "GET h:1", "EXISTS h:1", "HSET h:1 a 1", "HGET h:1 a"])
@@ -33,7 +33,7 @@ import Testing
     }
 
     @Test func aDepartedClientsCommandsAreNotReplayed() {
-        let host = TestHost.withInlineHashes()
+        let host = TestHost.withPrograms()
         let client = host.connect()
         host.claim("h:1")
         host.isHolding = true

@@ -16,14 +16,16 @@ import Testing
 
     @Test(arguments: ["t", "inline:1", "string", "missing:1", "converted:1"], [false, true])
     func eachCommandGetsOneReply(key: String, isInTransaction: Bool) {
-        for version in [FormatVersion.sixth, .highest] {
-            sweep(key, isInTransaction: isInTransaction, at: version)
+        sweep(key, isInTransaction: isInTransaction) { _ in TestHost(formatVersion: .lowest) }
+        // Commands on collections could block.
+        sweep(key, isInTransaction: isInTransaction) {
+            $0.traits.handler == .program ? TestHost() : TestHost.withPrograms()
         }
     }
 
-    private func sweep(_ key: String, isInTransaction: Bool, at version: FormatVersion) {
+    private func sweep(_ key: String, isInTransaction: Bool, on makeHost: (CommandID) -> TestHost) {
         for id in CommandTable.ids where id.traits.usesRecords {
-            let host = TestHost(formatVersion: version)
+            let host = makeHost(id)
             let client = host.connect()
             _ = host.exchange(client, "HSET t a 1 z 2", "HSET inline:1 a 1", "SET string 1")
             host.claim("converted:1")

@@ -1,4 +1,4 @@
-// Which executor runs a command on a hash that is not a table.
+// How the router sends commands on a hash that is not a table.
 
 import KVBase
 import ShardCore
@@ -6,18 +6,13 @@ import Testing
 
 @testable import RouterCore
 
-/// `TestHost` sets `hashes.convert`. Its nodes refuse programs, so these tests look only at the requests.
 @Suite struct HashPathTests {
-    private func send(_ commands: [String], at version: FormatVersion) -> (
-        codes: [OperationCode], usesLegacy: Bool, host: TestHost
-    ) {
-        let host = TestHost(formatVersion: version)
-        var codes: [OperationCode] = []
-        host.willApply = { codes.append($0.code) }
-        let client = host.connect()
-        client.send(commands)
-        host.run()
-        return (codes, client.session?.executors.existing.inlineHashes != nil, host)
+    /// A host whose hashes cannot get pages. Keys below "x" are in the first shard.
+    private func splitHost() -> TestHost {
+        let host = TestHost.withPrograms()
+        host.keyspaceSplit = UInt8(ascii: "x")
+        host.publishMap()
+        return host
     }
 
     @Test(arguments: [
@@ -26,34 +21,40 @@ import Testing
         (["MULTI", "HINCRBY h:1 n 1", "HGET h:2 f", "EXEC"], .execute),
         (["KV.GET h:1 f"], .query), (["KV.LIST h:1"], .query),
     ])
-    func conversionUsesProgramsFromVersion7(commands: [String], code: OperationCode) {
-        let (old, new) = (send(commands, at: .sixth), send(commands, at: .seventh))
-        #expect(old.usesLegacy && !old.codes.contains(code))
-        #expect(!new.usesLegacy && new.codes == [code])
-    }
-
-    @Test(arguments: [false, true]) func aWriteAboveOneMiBGetsATable(isTransaction: Bool) {
-        let value = String(repeating: "v", count: 600_000)
-        let write = "HSET h:1 a \(value) b \(value)"
-        let sent = send(isTransaction ? ["MULTI", write, "EXEC"] : [write], at: .seventh)
-        #expect(!sent.usesLegacy && sent.codes == (isTransaction ? [.transact] : [.put, .put]))
-        #expect(sent.host.tableRequests.count == 1)
-    }
-
-    @Test func aWriteAboveOneMiBWaitsForEarlierPrograms() {
-        let host = TestHost(formatVersion: .seventh)
-        var tablesBeforePop: Int?
-        host.willApply = { [unowned host] in
-            if $0.code == .execute { tablesBeforePop = host.tableRequests.count }
-        }
-        let value = String(repeating: "v", count: 600_000)
-        host.connect().send(["LPOP h:1", "HSET h:1 a \(value) b \(value)"])
+    func aSplitKeyspaceUsesPrograms(commands: [String], code: OperationCode) {
+        let host = splitHost()
+        var codes: [OperationCode] = []
+        host.willApply = { codes.append($0.code) }
+        host.connect().send(commands)
         host.run()
-        #expect(tablesBeforePop == 0 && host.tableRequests.count == 1)
+        #expect(codes == [code])
+    }
+
+    @Test(
+        arguments: [
+            "HSET h:1 b LARGE", "HSET h:1 b LARGE c LARGE", "KV.PUT h:1 b LARGE",
+            "KV.PUT h:1 b LARGELARGE",
+        ], [false, true])
+    func aWriteBeyondTheRecordFailsAndCreatesNoTable(write: String, isTransaction: Bool) {
+        let (host, value) = (splitHost(), String(repeating: "v", count: Limits.valueBytesMax / 2))
+        let (client, write) = (host.connect(), write.replacing("LARGE", with: value))
+        #expect(host.exchange(client, "HSET h:1 a \(value)") == ["1"])
+        client.send(isTransaction ? ["MULTI", write, "EXEC"] : [write])
+        host.wait(.seconds(2), step: .milliseconds(100))
+        #expect(client.takeReplies().last == (isTransaction ? "[-TOOLARGE]" : "-TOOLARGE"))
+        #expect(host.exchange(client, "HKEYS h:1") == ["[a]"] && host.tableRequests.isEmpty)
+    }
+
+    @Test func aPutWithoutPagesChecksItsConditionAndReturnsTheSequencer() {
+        let host = splitHost()
+        let client = host.connect()
+        let replies = host.exchange(
+            client, "KV.PUT h:1 a 1 IF ABSENT", "KV.PUT h:1 a 2 IF ABSENT", "KV.GET h:1 a")
+        #expect(replies.dropFirst() == ["-CONDITION", "[1 \(replies[0])]"])
     }
 
     @Test func aKeyThatChangesItsShardWaitsForItsEarlierProgram() {
-        let host = TestHost(formatVersion: .seventh)
+        let host = TestHost()
         var programCount = 0
         host.willApply = { if $0.code == .execute { programCount += 1 } }
         host.isHolding = true
@@ -78,45 +79,31 @@ import Testing
         #expect(programCount == 4)
     }
 
-    @Test(arguments: [FormatVersion.fifth, .sixth, .seventh])
-    func deletingOneKeyNeedsNoHashExecutor(version: FormatVersion) {
-        let host = TestHost(formatVersion: version)
-        let client = host.connect()
-        #expect(host.exchange(client, "SET k v", "DEL k", "DEL k") == ["OK", "1", "0"])
-        #expect(client.session?.executors.existing.inlineHashes == nil)
-    }
-
-    @Test func aDatabaseWithoutATableNeedsNoHashExecutor() {
-        let host = TestHost(formatVersion: .seventh)
+    @Test func aDatabaseWithoutATableHasNoHashes() {
+        let host = TestHost()
         let client = host.connect()
         let replies = host.exchange(client, "SELECT 3", "HEXISTS h f", "HLEN h", "HDEL h f")
         #expect(replies == ["OK", "0", "0", "0"])
-        #expect(client.session?.executors.existing.inlineHashes == nil)
     }
 
-    @Test(arguments: [FormatVersion.sixth, .seventh])
-    func aQueuedScanOfAHashThatBecameATableAndWasDroppedFindsNothing(version: FormatVersion) {
-        let host = TestHost(formatVersion: version)
+    @Test func aQueuedScanOfAHashThatBecameATableAbortsItsTransaction() {
+        let host = TestHost()
         let client = host.connect()
         #expect(host.exchange(client, "MULTI", "HSET t a 1", "HLEN h:1").last == "QUEUED")
         host.claim("h:1")
         host.publishMap()
-        host.willApply = { [unowned host] _ in
-            host.dropTable("h:1")
-            host.publishMap()
-        }
-        #expect(host.exchange(client, "EXEC") == ["[1 0]"])
+        #expect(host.exchange(client, "EXEC", "HLEN t") == ["-TRYAGAIN", "0"])
     }
 
     @Test func aTransactionWithKVCommandsThatSpansGroupsIsReported() {
-        let host = TestHost(formatVersion: .seventh)
+        let host = TestHost()
         _ = host.exchange(host.connect(), "MULTI", "KV.GET h:1 f", "HSET t z 1", "EXEC")
         host.run()
         #expect(host.linkReports.flatMap { $0 }.map(\.isRefused) == [true])
     }
 
     @Test func plainCommandsCreateNoExecutor() throws {
-        let host = TestHost(formatVersion: .seventh)
+        let host = TestHost()
         let client = host.connect()
         _ = host.exchange(client, "PING", "SET k v", "GET k", "HSET t f v", "CLIENT LIST")
         let existing = try #require(client.session).executors.existing

@@ -1,4 +1,4 @@
-// What a router does with its clients when the hub changes, from format version 7.
+// What a router does with its clients when the hub changes.
 
 import KVBase
 import PubSubCore
@@ -17,7 +17,7 @@ extension TestHost {
 }
 
 @Suite struct HubHandoverTests {
-    private let host = TestHost(formatVersion: .hubHandovers)
+    private let host = TestHost()
     private var deadline: Nanoseconds { host.router.settings.tuning.requestDeadline }
 
     private func subscriber(to channel: String = "a", at host: TestHost) -> TestClient {
@@ -37,16 +37,6 @@ extension TestHost {
         #expect(listener.takeReplies() == ["[message a 1]", "[pmessage a* a 1]", "[smessage a 2]"])
     }
 
-    @Test func finalizingTheUpgradeKeepsSubscribers() {
-        let host = TestHost(formatVersion: .sixth)
-        let listener = subscriber(at: host)
-        host.router.raiseFormatVersion(to: .hubHandovers)
-        #expect(host.exchange(host.connect(), "PUBLISH a 1") == ["1"])
-        host.elect(2)
-        #expect(host.exchange(host.connect(), "PUBLISH a 2") == ["1"])
-        #expect(listener.takeReplies() == ["[message a 1]", "[message a 2]"])
-    }
-
     @Test func aClientThatLeavesDuringTheChangeIsNotRestored() {
         let listener = subscriber(at: host)
         host.isHolding = true
@@ -64,7 +54,7 @@ extension TestHost {
     }
 
     @Test func aBrokenConnectionClosesOnlyThoseWhoMissedAMessage() {
-        let other = TestHost(seed: 2, hubs: host.hubs, formatVersion: .hubHandovers)
+        let other = TestHost(seed: 2, hubs: host.hubs)
         let (missing, quiet) = (subscriber(at: host), subscriber(to: "b", at: host))
         let publisher = other.connect()
         // A new router waits until the others know of it.
@@ -82,7 +72,7 @@ extension TestHost {
     /// The message is lost on the broken connection, or the hub crashes before the router learns of it.
     @Test(arguments: [false, true])
     func aMessageThatTheHubCannotNameClosesTheSubscriber(crashes: Bool) {
-        let other = TestHost(seed: 2, hubs: host.hubs, formatVersion: .hubHandovers)
+        let other = TestHost(seed: 2, hubs: host.hubs)
         let (listener, publisher) = (subscriber(at: host), other.connect())
         _ = other.exchange(publisher, "PUBLISH c 0")
         host.run()

@@ -125,8 +125,7 @@ import Testing
     // MARK: Commands
 
     @Test mutating func eachCommandHasItsOwnLine() {
-        // From format version 7, MEMORY USAGE is a program, which `TestStore` cannot evaluate.
-        host = TestHost(formatVersion: .sixth)
+        host = TestHost.withPrograms()
         _ = host.exchange(
             host.connect(), "PING", "SET a x", "PING", "GET a", "GET", "INCR a", "GETEX a",
             "NONSENSE",
@@ -138,17 +137,18 @@ import Testing
         #expect(calls("nonsense", "del", "") == [nil, nil, nil])
     }
 
-    @Test func theLinesOfRequestTypesRemain() {
+    @Test func aCallIsNotCountedAgainUnderItsRequestType() {
         _ = host.exchange(host.connect(), "HSET t a 1", "HGET t a")
-        #expect(calls("put", "get", "hget") == [[1, 0, 0], [0, 0, 0], [1, 0, 0]])
+        #expect(calls("put", "get", "hget") == [nil, nil, [1, 0, 0]])
     }
 
     @Test mutating func aCommandThatRunsAgainCountsOnce() {
-        host = TestHost.withInlineHashes()
+        host = TestHost.withPrograms()
         let client = host.connect()
         // The router finds these tables only when a node reports them.
         for name in ["fresh", "newer"] { host.claim(name) }
-        _ = host.exchange(client, "HSET fresh a 1", "HLEN fresh", "HLEN missing")
+        client.send(["HSET fresh a 1", "HLEN fresh", "HLEN missing"])
+        host.wait(.milliseconds(100))
         let replies = host.exchange(client, "MULTI", "ECHO x", "HSET newer a 1", "EXEC")
         #expect(replies.last == "[x 1]")
         #expect(calls("hset", "hlen") == [[2, 0, 0], [2, 0, 0]])
@@ -167,7 +167,7 @@ import Testing
     }
 
     @Test mutating func errorsCountOnceUnderTheirFirstWord() {
-        host = TestHost.withInlineHashes()
+        host = TestHost.withPrograms()
         #expect(errors.isEmpty)
         let user = User(
             name: "app", passwords: [Bytes("one".utf8)], role: nil,

@@ -20,12 +20,13 @@ import Testing
     @Test(arguments: script.indices, [true, false])
     func aConversionInMidPipelineKeepsTheOrder(position: Int, isPublished: Bool) {
         for seed in Self.seeds {
-            let host = TestHost.withInlineHashes(seed: seed)
+            let host = TestHost.withPrograms(seed: seed)
             let client = host.connect()
             var requests = 0
             host.willApply = { [unowned host] operation in
-                guard operation.key.elementsEqual("h:1".utf8) else { return }
-                if requests == position {
+                guard operation.code == .execute || operation.code == .query else { return }
+                // Each program runs one command, and every other command is on `h:2`.
+                if requests == 2 * position {
                     host.convertHash("h:1")
                     if isPublished { host.refreshMap() }
                 }
@@ -34,7 +35,7 @@ import Testing
             client.send(Self.script.enumerated().flatMap { [$1.0, "HSET h:2 \($0) \($0)"] })
             host.wait(.milliseconds(200))
             #expect(client.takeReplies() == Self.script.flatMap { [$1, "1"] }, "seed \(seed)")
-            #expect(requests > position)
+            #expect(requests > 2 * position)
         }
     }
 
@@ -49,7 +50,7 @@ import Testing
     func aStaleRouterFindsTheSuccessorOfADroppedTable(
         successor: Successor, command: (text: String, ifAbsent: String, ifPresent: String)
     ) throws {
-        let host = TestHost.withInlineHashes()
+        let host = TestHost.withPrograms()
         let client = host.connect()
         #expect(host.exchange(client, "HSET h:1 a new", "HSET t a old") == ["1", "1"])
         let dropped = try #require(host.dropTable("t"))
@@ -64,26 +65,38 @@ import Testing
     }
 
     @Test(arguments: [true, false], seeds)
-    func aDeletionSparesTheWriteAfterIt(isPublished: Bool, seed: UInt64) throws {
-        let host = TestHost.withInlineHashes(seed: seed)
-        let replies = try sendDuringConversion(["DEL h:1", "KV.PUT h:1 b new"], host, isPublished)
-        #expect(replies[0] == "1" && replies[1].first != "-")
-        #expect(complete("HGETALL h:1", host, host.connect()) == ["[b new]"])
+    func aDeletionFailsWithoutEffectAndTheNextWriteReachesTheTable(isPublished: Bool, seed: UInt64)
+        throws
+    {
+        let host = TestHost.withPrograms(seed: seed)
+        let replies = try sendDuringConversion(["DEL h:1", "HSET h:1 b new"], host, isPublished)
+        #expect(replies == ["-TRYAGAIN", "1"])
+        #expect(complete("HGETALL h:1", host, host.connect()) == ["[a old b new]"])
     }
 
     @Test(arguments: [true, false], seeds)
+    func aPutInASplitKeyspaceReachesTheTable(isPublished: Bool, seed: UInt64) throws {
+        let host = TestHost.withPrograms(seed: seed)
+        host.keyspaceSplit = UInt8(ascii: "x")
+        host.publishMap()
+        let replies = try sendDuringConversion(
+            ["KV.PUT h:1 b new", "HGET h:1 b"], host, isPublished)
+        #expect(replies[0].first != "-" && replies[1] == "new")
+        #expect(complete("HGETALL h:1", host, host.connect()) == ["[a old b new]"])
+    }
+
+    /// The deletion is queued behind a command that waits for the table, and so drops that table.
+    @Test(arguments: [true, false], seeds)
     func nothingOvertakesADeletion(isPublished: Bool, seed: UInt64) throws {
         let replies = try sendDuringConversion(
-            ["DEL h:1", "EXISTS h:1", "TYPE h:1", "SET h:1 s"],
-            TestHost.withInlineHashes(seed: seed), isPublished)
-        for (reply, expected) in zip(replies, ["1", "0", "none", "OK"]) {
-            #expect(reply == expected || !isPublished && reply == "-TRYAGAIN", "\(replies)")
-        }
+            ["HGET h:1 a", "DEL h:1", "EXISTS h:1", "SET h:1 s"],
+            TestHost.withPrograms(seed: seed), isPublished)
+        #expect(replies == ["old", "1", "0", "OK"])
     }
 
     @Test(arguments: [true, false], seeds)
     func aTransactionDoesNotDropTheNewTable(isPublished: Bool, seed: UInt64) throws {
-        let host = TestHost.withInlineHashes(seed: seed)
+        let host = TestHost.withPrograms(seed: seed)
         let exec = try sendDuringConversion(
             ["MULTI", "DEL h:1", "SET h:1 s", "EXEC"], host, isPublished)[3]
         #expect(exec.first == "-" || !isPublished && exec.hasPrefix("[-TRYAGAIN"))

@@ -78,20 +78,19 @@ import WireProtocol
         #expect(clients.count { $0.takeReplies().last == "-TRYAGAIN" } == 40)
     }
 
-    /// Routers encode programs at format version 6 as release 0.4 does.
     @Test(arguments: [
         ["SCARD a"], ["EVAL return(1) 1 a"], ["EVAL_RO return(1) 0"],
         ["MULTI", "SCARD a", "EVAL x 0", "EXEC"],
         ["EVAL \(String(repeating: "x", count: 1_000)) 0"], ["SET a 1"],
     ])
-    func aRequestCostsAsManyBytesAsAtVersion6(commands: [String]) {
-        let costs = [FormatVersion.sixth, .seventh].map { version in
-            let host = TestHost(formatVersion: version)
-            host.addUsers("reports")
-            let quota = Quota(QuotaSubject(.user, "reports"), QuotaAmounts(bytes: 1 << 20))
+    func theNameOfItsUserAddsNothingToARequestsCost(commands: [String]) {
+        let costs = ["r", "monthly-reports"].map { name in
+            let host = TestHost()
+            host.addUsers(name)
+            let quota = Quota(QuotaSubject(.user, name), QuotaAmounts(bytes: 1 << 20))
             let whole = QuotaAmounts(requests: QuotaShare.whole, bytes: QuotaShare.whole)
             host.router.quotas.apply([QuotaShare(quota, parts: whole)], now: host.now)
-            let client = host.logIn("reports")
+            let client = host.logIn(name)
             host.isHolding = true
             client.send(commands)
             host.run()
@@ -156,19 +155,6 @@ import WireProtocol
         for client in clients { client.send(["SCARD a"]) }
         host.run()
         #expect(sent.count == 40)
-    }
-
-    @Test func thereIsNoWindowWhileLeadersReportNoCosts() {
-        let host = TestHost(formatVersion: .sixth)
-        host.addUsers("reports")
-        let quota = Quota(QuotaSubject(.user, "reports"), QuotaAmounts(requests: 100))
-        let whole = QuotaAmounts(requests: QuotaShare.whole, bytes: QuotaShare.whole)
-        host.router.quotas.apply([QuotaShare(quota, parts: whole)], now: host.now)
-        let clients = (0..<50).map { _ in host.logIn("reports") }
-        host.isHolding = true
-        for client in clients { client.send(["SCARD a"]) }
-        host.run()
-        #expect(host.responses.count == 50)
     }
 
     @Test mutating func aPipelineTakesAPlaceForEachCommand() throws {

@@ -8,7 +8,7 @@ import Testing
 @testable import RouterCore
 
 @Suite struct PubSubShareTests {
-    private let host = TestHost(formatVersion: .hubHandovers)
+    private let host = TestHost()
 
     init() {
         let users = ["greedy", "shop"].map {

@@ -12,11 +12,22 @@ import Testing
     private let second: TestHost
 
     init() {
-        first = TestHost(formatVersion: .sixth)
-        second = TestHost(seed: 2, hubs: first.hubs, formatVersion: .sixth)
+        first = TestHost()
+        second = TestHost(seed: 2, hubs: first.hubs)
+    }
+
+    /// Has the hub admit both routers. The second must wait until the first knows of it.
+    private func joinBoth() {
+        #expect(first.exchange(first.connect(), "PUBSUB NUMPAT") == ["0"])
+        let client = second.connect()
+        client.send(["PUBSUB NUMPAT"])
+        second.run()
+        for host in [first, second] { host.wait(HubTiming.retryDelay) }
+        #expect(client.takeReplies() == ["0"])
     }
 
     @Test func messagesReachSubscribersAtEveryRouter() {
+        joinBoth()
         let (near, far, publisher) = (first.connect(), second.connect(), first.connect())
         #expect(
             first.exchange(near, "SUBSCRIBE a b a")
@@ -59,6 +70,7 @@ import Testing
     }
 
     @Test func theNextClientDoesNotInheritAnUnconfirmedSubscription() {
+        joinBoth()
         let gone = first.connect()
         first.isHolding = true
         _ = first.exchange(gone, "SUBSCRIBE a")
@@ -80,6 +92,7 @@ import Testing
     }
 
     @Test func aPushWaitsForARunningTransaction() {
+        joinBoth()
         let client = first.connect()
         _ = first.exchange(client, "HELLO 3", "SUBSCRIBE a", "MULTI", "INCR k", "INCR k")
         first.isHolding = true
@@ -102,6 +115,7 @@ import Testing
     }
 
     @Test func aLongPipelineKeepsItsOrder() {
+        joinBoth()
         let (subscriber, publisher) = (second.connect(), first.connect())
         _ = second.exchange(subscriber, "SUBSCRIBE a")
         let texts = (0..<1_500).map { "\($0)" + String(repeating: "x", count: $0 % 7 * 500) }
@@ -135,6 +149,7 @@ import Testing
     }
 
     @Test func channelsAreCheckedLikeKeys() {
+        joinBoth()
         let rules = [
             AccessRule(GlobPattern(Bytes("in:*".utf8)), .read),
             AccessRule(GlobPattern(Bytes("out:*".utf8)), .write),
@@ -163,6 +178,7 @@ import Testing
     }
 
     @Test func subscribersStayWhileIdleAndCloseAtShutdown() {
+        joinBoth()
         let (idle, slow) = (first.connect(), first.connect())
         _ = first.exchange(idle, "SUBSCRIBE a")
         _ = first.exchange(slow, "SUBSCRIBE b")

@@ -100,7 +100,7 @@ private struct Script {
 @Suite struct RandomSessionTests {
     /// Three clients at a time. Some disconnect in mid-pipeline, and their successors reuse their client numbers.
     private func run(seed: UInt64) -> TestHost {
-        let host = TestHost.withInlineHashes(seed: seed) { $0.password = Bytes("secret".utf8) }
+        let host = TestHost.withPrograms(seed: seed) { $0.password = Bytes("secret".utf8) }
         var scripts = (0..<6).map { Script(client: $0, generator: host.generator.fork()) }
         var running: [(client: TestClient, script: Script)] = []
         repeat {

@@ -10,7 +10,7 @@ import Testing
 
     @Test(arguments: ["t", "inline:1"])
     func scansSeeEarlierWritesButNotLaterOnes(name: String) {
-        let host = TestHost.withInlineHashes()
+        let host = TestHost.withPrograms()
         let replies = host.exchange(
             host.connect(), "HSET \(name) a 1 b 2 c 3 z 4", "HGETALL \(name)", "HDEL \(name) b",
             "HKEYS \(name)", "HVALS \(name)", "HLEN \(name)", "HSCAN \(name) 0 MATCH z",

@@ -46,7 +46,8 @@ import Testing
         "KV.PUT new k v IF ABSENT", "KV.DEL new k IF 0000000000000001-00000000-00000001",
     ])
     func aControllerTimeoutFailsTheWholeTransaction(command: String) {
-        let host = TestHost.withInlineHashes()
+        // At this format version, the router confirms its map before it refuses such a condition.
+        let host = TestHost(formatVersion: .lowest)
         let client = host.connect()
         #expect(host.exchange(client, "SET b old") == ["OK"])
         host.controllersSilentSince = host.now
@@ -60,7 +61,7 @@ import Testing
     }
 
     @Test func clientsShareTheCreationOfADatabase() {
-        let host = TestHost.withInlineHashes(hasKeys: false)
+        let host = TestHost.withPrograms(hasKeys: false)
         host.isHolding = true
         let clients = ["a", "b"].map { key in
             host.connect { $0.send(["HSET new \(key) \(key)", "HGET new \(key)"]) }
@@ -77,22 +78,6 @@ import Testing
         let host = TestHost(hasKeys: false)
         host.controllerError = DatabaseError(.unknownOutcome, "no response")
         #expect(host.exchange(host.connect(), "SET new 1", "PING") == ["-UNAVAILABLE", "PONG"])
-    }
-
-    @Test(arguments: [false, true], [10, 1_000])
-    func aConversionThatLosesRacesIsRetriedUntilTheDeadline(isTransaction: Bool, races: Int) {
-        let host = TestHost.withInlineHashes()
-        let write = "KV.PUT h:1 b " + String(repeating: "v", count: Limits.valueBytesMax)
-        let commands = isTransaction ? ["MULTI", write, "EXEC"] : [write]
-        let client = host.connect()
-        #expect(host.exchange(client, "HSET h:1 a 1") == ["1"])
-        (host.lostConversions, host.inlineHashes) = (races, ["h:1"])
-        client.send(commands)
-        host.wait(.seconds(6))
-        let replies = client.takeReplies()
-        #expect(replies.count == commands.count)
-        #expect(replies.contains { $0.contains("-UNAVAILABLE") } == (races == 1_000), "\(replies)")
-        #expect((host.exchange(client, "HEXISTS h:1 b") == ["1"]) == (races == 10))
     }
 
     @Test func repliesCanBeTurnedOff() {
@@ -123,9 +108,9 @@ import Testing
     }
 
     @Test func execStartsOverAfterCreatingADatabase() {
-        let host = TestHost.withInlineHashes(hasKeys: false)
+        let host = TestHost.withPrograms(hasKeys: false)
         let replies = host.exchange(
-            host.connect(), "MULTI", "INCR a", "KV.PUT new k v", "EXEC", "GET a", "HGET new k")
+            host.connect(), "MULTI", "INCR a", "HSET new k v", "EXEC", "GET a", "HGET new k")
         #expect(replies.dropFirst(4) == ["1", "v"])
         #expect(host.store.writeCount == 2)
     }

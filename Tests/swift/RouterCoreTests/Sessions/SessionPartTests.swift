@@ -98,7 +98,7 @@ private func parse(_ text: String, _ body: (ParsedCommand, CommandID) -> Void) {
         transaction.begin()
         parse("SET k v") { command, _ in
             transaction.observe(command)
-            try? transaction.append(command, mayExceedPlan: false)
+            try? transaction.append(command)
         }
         transaction.refuse()
         #expect(transaction.isQueueing && transaction.count == 1 && transaction.hasFailedWatch)
@@ -118,7 +118,7 @@ private func parse(_ text: String, _ body: (ParsedCommand, CommandID) -> Void) {
         look(at: Bytes(repeating: 1, count: Limits.keyBytesMax + 1))
         #expect(parts.errors == [.tooLarge])
         parts.transaction.begin()
-        parts.transaction.beginPlan(TransactionPlan(), foundHash: false)
+        parts.transaction.beginPlan(TransactionPlan())
         look(at: [2])
         #expect(parts.transaction.endPlan()?.steps.count == 1)
         #expect(parts.host.router.core.pendingOperations == 1)
@@ -139,23 +139,10 @@ private func parse(_ text: String, _ body: (ParsedCommand, CommandID) -> Void) {
         #expect(parts.pipeline.collectedBytes == 0)
     }
 
-    @Test(arguments: [
-        (FormatVersion.fifth, false, false), (.sixth, false, true), (.sixth, true, false),
-        (.seventh, true, true),
-    ])
-    func hashesRunAsProgramsUnlessVersion6ConvertsThem(
-        version: FormatVersion, converts: Bool, isEvaluated: Bool
-    ) {
-        let parts = Parts(TestHost(formatVersion: version) { $0.convertsLargeHashes = converts })
-        let policy = EvaluationPolicy(parts.keyspace, parts.transaction, parts.pipeline)
-        #expect(policy.evaluatesHashes == isEvaluated)
-    }
-
     @Test func aCommandWaitsUntilAControllerHasConfirmedTheMap() {
         let parts = Parts()
         let waiter = TableWaiter(
             parts.connection, parts.keyspace, parts.transaction, parts.pipeline,
-            EvaluationPolicy(parts.keyspace, parts.transaction, parts.pipeline),
             ControllerRequests(parts.connection, parts.pipeline))
         parse("KV.DESCRIBE u") { command, _ in waiter.confirmMap(command) }
         #expect(parts.pipeline.mode == .waitingForTable && !parts.pipeline.isMapConfirmed)

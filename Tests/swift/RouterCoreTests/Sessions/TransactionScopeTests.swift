@@ -49,12 +49,10 @@ import Testing
         #expect(host.linkReports.count == 2)
     }
 
-    @Test(arguments: [FormatVersion.sixth, .seventh])
-    func aRefusalIsReportedFromVersion7(formatVersion: FormatVersion) {
-        let host = TestHost(formatVersion: formatVersion)
+    @Test func aRefusalIsReported() {
         #expect(host.exchange(host.connect(), "MULTI", "HSET t a 1 x 2", "EXEC").last == "-ERR")
         #expect(
-            host.linkReports.joined().map(\.isRefused) == (formatVersion == .seventh ? [true] : []))
+            host.linkReports.joined().map(\.isRefused) == [true])
     }
 
     @Test func aBlockSpansGroupsAndReportsNothing() {

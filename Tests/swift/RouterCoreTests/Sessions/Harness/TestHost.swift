@@ -28,10 +28,6 @@ final class TestHost: RouterHost {
     var willApply: (ClientOperation) -> Void = { _ in }
     /// The table that the controller reports as still being created.
     var creatingTable: String? { didSet { revision += 1 } }
-    /// So many conversions fail as if other clients had deleted the hash and created it again.
-    var lostConversions = 0
-    /// Names for which the controller refuses to create an empty table.
-    var inlineHashes: Set<String> = []
     /// How long the controller takes to drop a table.
     var dropDelay: Nanoseconds?
     /// Shared by the routers of a test. The hub's node leads group 1.
@@ -63,8 +59,6 @@ final class TestHost: RouterHost {
         Invariants.enable()
         generator = SeededRandom(seed: seed)
         var settings = RouterSettings()
-        // `TestStore` evaluates no programs. `DatabaseTests` has the hashes that need them.
-        settings.convertsLargeHashes = true
         configure(&settings)
         router = Router(host: self, settings: settings, security: SecurityState(), seed: seed)
         router.raiseFormatVersion(to: formatVersion)
@@ -73,13 +67,14 @@ final class TestHost: RouterHost {
         for node in 1...UInt32(2) { router.nodeDidOpen(NodeID(node)) }
     }
 
-    /// A host for commands on hashes that are not tables. `TestStore` can run them only as plain operations, which
-    /// routers send up to format version 6.
-    static func withInlineHashes(
-        seed: UInt64 = 1, hasKeys: Bool = true,
+    /// A host whose nodes evaluate programs, which commands on hashes that are not tables need.
+    static func withPrograms(
+        seed: UInt64 = 1, hasKeys: Bool = true, formatVersion: FormatVersion = .highest,
         _ configure: (inout RouterSettings) -> Void = { _ in }
     ) -> TestHost {
-        TestHost(seed: seed, hasKeys: hasKeys, formatVersion: .sixth, configure)
+        let host = TestHost(seed: seed, hasKeys: hasKeys, formatVersion: formatVersion, configure)
+        host.store.evaluatesPrograms = true
+        return host
     }
 
     deinit {
@@ -130,7 +125,7 @@ final class TestHost: RouterHost {
 
     func claim(_ name: String, for table: TableID) { store.claim(name, for: table) }
 
-    /// Turns an inline hash into a table, without telling the router.
+    /// Turns an inline hash into a table, as a router of release 0.5 can, without telling this router.
     func convertHash(_ name: String) {
         #expect(throws: Never.self) {
             try store.copyFields(of: name, to: ShardID(2 * UInt32(tables.count + 1) + 1))
@@ -271,12 +266,7 @@ final class TestHost: RouterHost {
         tableRequests.append(request)
         tableRequestUsers.append(origin?.user)
         let respond = { [unowned self] in completion(controllerError ?? execute(request)) }
-        if case .grow = request, lostConversions > 0 {
-            lostConversions -= 1
-            schedule(after: .milliseconds(100)) {
-                completion(DatabaseError(.tableNotFound, "deleted"))
-            }
-        } else if case .drop = request, let dropDelay {
+        if case .drop = request, let dropDelay {
             schedule(after: dropDelay, respond)
         } else {
             completions.append(respond)
@@ -287,9 +277,8 @@ final class TestHost: RouterHost {
         defer { publishMap() }
         switch request {
         case .create(let name, _, _, _, _, _, _, _):
-            if inlineHashes.contains(name) { return DatabaseError(.tableExists, "a hash") }
             if !tables.contains(name) { tables.append(name) }
-        case .grow(let name): if !tables.contains(name) { convertHash(name) }
+        case .grow: Issue.record("routers convert no hashes")
         case .drop(let name):
             if dropTable(name) == nil { return DatabaseError(.tableNotFound, "no such table") }
         case .confirmMap, .number, .flush: break
@@ -304,7 +293,7 @@ final class TestHost: RouterHost {
         _ password: Bytes, _ secret: PasswordCheck.Secret, user: String, host: String,
         _ waiter: PasswordCheck.Waiter
     ) -> PasswordCheck.Verdict {
-        let isRight = secret == .texts([password]) || secret == .verifiers([password])
+        let isRight = secret == .text(password) || secret == .verifiers([password])
         completions.append { if waiter.isWaiting() { waiter.completion(isRight ? password : nil) } }
         return .pending
     }

@@ -11,6 +11,7 @@ final class TestHubs {
     var leader: NodeID? = NodeID(1)
     /// What the hub takes for the unsent bytes of every router's connection.
     var backlog = 0
+    /// The batches that had requests.
     private(set) var batches: [HubBatch] = []
     private var hubs = [Hub(seed: 1), Hub(seed: 2)]
     private var routers: [ObjectIdentifier] = []
@@ -31,7 +32,9 @@ final class TestHubs {
     func receive(_ input: HubInput, from router: Router, at node: NodeID) {
         let (sender, index) = (Hub.RouterID(number(of: router)), Int(node.rawValue) - 1)
         var output = Hub.Output()
-        if case .batch(let batch) = input { batches.append(batch) }
+        if case .memberBatch(_, let batch) = input, !batch.requests.isEmpty {
+            batches.append(batch)
+        }
         let (backlog, isLeader, now) = (backlog, node == leader, router.now)
         hubs[index].receive(
             input, from: sender, now: now,

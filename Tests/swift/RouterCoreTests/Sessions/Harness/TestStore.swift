@@ -1,6 +1,7 @@
 // Stands in for the nodes: applies operations and transactions to a dictionary.
 
 import KVBase
+import LeaderCommands
 import ShardCore
 import ValueCore
 import WireProtocol
@@ -33,6 +34,8 @@ struct TestStore {
 
     private var records: [Key: (value: NewValue, sequencer: Sequencer)] = [:]
     private(set) var writeCount: UInt64 = 0
+    /// While false, programs are refused.
+    var evaluatesPrograms = false
     var droppedShards: Set<ShardID> = []
 
     mutating func apply(_ operation: ClientOperation, at time: Timestamp) -> Result {
@@ -81,10 +84,12 @@ struct TestStore {
             if operation.code == .updateKey {
                 payload.write(list: outcome.fields) { $1.encode(into: &$0) }
             }
+        case .execute where evaluatesPrograms, .query where evaluatesPrograms:
+            return try evaluate(operation, at: time).result
         case .execute, .query, .wait, .store, .result: result.error = .invalidRequest
         case .transact, .readRecords:
             var reader = ByteReader(operation.value)
-            return execute(try Transaction(from: &reader), at: time)
+            return try execute(Transaction(from: &reader), at: time)
         case .list:
             var reader = ByteReader(operation.value)
             let request = try ListRequest(from: &reader)
@@ -98,7 +103,26 @@ struct TestStore {
         return result
     }
 
-    private mutating func execute(_ transaction: Transaction, at time: Timestamp) -> Result {
+    /// Evaluates a program, and applies its effects.
+    private mutating func evaluate(_ operation: ClientOperation, at time: Timestamp)
+        throws(DatabaseError) -> (result: Result, isFinished: Bool)
+    {
+        let shard = operation.shard
+        let host = TestProgramHost(at: time, writeCount: writeCount) { [records] in
+            records[Key(shard: shard, bytes: $0)]
+        }
+        let output = try host.run(Program(operation.value))
+        var result = Result(payload: output.result.encode())
+        for effect in output.effects {
+            result.sequencer = write(effect.value, to: Key(shard: shard, bytes: effect.key.bytes))
+        }
+        guard case .finished = output.result.ending else { return (result, false) }
+        return (result, true)
+    }
+
+    private mutating func execute(_ transaction: Transaction, at time: Timestamp)
+        throws(DatabaseError) -> Result
+    {
         if transaction.operations.contains(where: { droppedShards.contains($0.shard) }) {
             return Result(error: .staleEpoch)
         }
@@ -108,8 +132,16 @@ struct TestStore {
                 return Result(error: .conditionFailed)
             }
         }
+        var (operations, parts) = (transaction.operations[...], [Result]())
+        if evaluatesPrograms, operations.last?.code == .execute {
+            // The other operations are applied only if the program commits.
+            let program = try evaluate(operations.removeLast(), at: time)
+            parts = [program.result]
+            if !program.isFinished { operations = [] }
+        }
+        parts = operations.map { apply($0, at: time) } + parts
         var payload = ByteWriter()
-        payload.write(list: transaction.operations.map { apply($0, at: time) }) { writer, part in
+        payload.write(list: parts) { writer, part in
             part.payload.withUnsafeBytes {
                 TransactionResponse(
                     error: part.error, found: part.found, sequencer: part.sequencer, payload: $0
