@@ -44,6 +44,7 @@ struct InlineHashWriter {
             throw DatabaseError(
                 .tooLarge,
                 "hash too large: it would have \(writer.count) bytes, at most \(Limits.valueBytesMax) are allowed"
+                    + " without pages: if _keys is split, merge its shards, or use a table (KV.CREATE)"
             )
         }
         let end = min(deadline, last)

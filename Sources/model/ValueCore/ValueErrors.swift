@@ -17,7 +17,7 @@ extension DatabaseError {
     public static let isPagedHash = DatabaseError(
         .hasPages,
         "the hash has more than \(Limits.smallHashBytes >> 10) KiB and is stored in pages: it cannot"
-            + " be used through a router with hashes.convert")
+            + " be used as an inline hash")
 
     /// The error for converting a hash to a table when a split or move has left the hash and the table's shard
     /// incomplete or in different groups. It has the code `tableNotFound`, after which routers of every release look
