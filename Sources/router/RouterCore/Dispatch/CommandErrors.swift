@@ -9,10 +9,14 @@ extension DatabaseError {
         .overloaded, "a table with that name is still being dropped; try again")
     static let needsDatabaseZero = DatabaseError(
         .invalidRequest, "tables exist only in database 0: send SELECT 0 first")
-    static let conversionPending = DatabaseError(
-        .unavailable, "the hash is being converted to a table, which is not ready yet; try again")
+    static let tableIsBeingCreated = DatabaseError(
+        .unavailable, "a table with that name is still being created; try again")
+    static let scannedHashIsTable = DatabaseError(
+        .overloaded,
+        "a scanned hash has turned out to be a table, which a transaction cannot scan; nothing was applied"
+    )
     /// The retryable error for a hash that is stored in pages although this router's outdated map does not allow that.
-    /// Another router has learned first that the cluster was upgraded, or that `_keys` was merged into one shard.
+    /// Another router has learned first that `_keys` was merged into one shard.
     static let mapLacksPages = DatabaseError(
         .unavailable,
         "the hash is stored in pages, and this router's map was out of date; try again")
@@ -28,12 +32,6 @@ extension DatabaseError {
         .refused,
         "reply too large: more than \(ReplyLimits.recordsMax) records or"
             + " \(ReplyLimits.bytesMax >> 20) MiB: read page by page, with KV.LIST or HSCAN")
-    static let needsFormatVersion2 = DatabaseError(
-        .unavailable,
-        "string keys, counters, TTLs and transactions require cluster format version 2: see"
-            + " kvctl upgrade status")
-    static let needsFormatVersion4 = DatabaseError(
-        .unavailable, "this feature requires cluster format version 4: see kvctl upgrade status")
     static let invalidTableName = DatabaseError(
         .invalidRequest,
         "invalid table name: 1 to \(Limits.tableNameBytesMax) printable ASCII characters "
@@ -44,13 +42,6 @@ extension DatabaseError {
             .refused,
             "\(spec.name.uppercased()) is not allowed within a transaction: send it before"
                 + " MULTI or after EXEC")
-    }
-
-    static func needsFormatVersion7InTransaction(_ spec: CommandSpec) -> DatabaseError {
-        DatabaseError(
-            .refused,
-            "\(spec.name.uppercased()) is not allowed within a transaction below cluster format version 7:"
-                + " send it before MULTI or after EXEC, or see kvctl upgrade status")
     }
 
     static let keyspaceMissing = DatabaseError(
@@ -65,8 +56,8 @@ extension DatabaseError {
     static let transactionTooLarge = DatabaseError(
         .tooLarge,
         "transaction too large: at most \(Limits.atomicOperationsMax) requests and"
-            + " \(Limits.atomicBytesMax >> 20) MiB are allowed for watched keys, with tables, while the"
-            + " table _keys is split, or below cluster format version 7: \(sendLess)")
+            + " \(Limits.atomicBytesMax >> 20) MiB are allowed for watched keys, with tables, or while the"
+            + " table _keys is split: \(sendLess)")
 
     static let tooManyQueuedCommands = DatabaseError(
         .tooLarge,

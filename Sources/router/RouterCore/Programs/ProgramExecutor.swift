@@ -11,16 +11,10 @@ import ShardCore
 /// While commands are queued, the only other commands that the connection runs are commands on tables. That keeps the
 /// commands on each key in order through any retry.
 final class ProgramExecutor {
-    static let needsFormatVersion6 = DatabaseError(
-        .refused,
-        "lists, sets, sorted sets, streams and scripts require cluster format version 6: see"
-            + " kvctl upgrade status")
-
     private let router: Router
     private let keyspace: Keyspace
     private let transaction: ClientTransaction
     private let pipeline: Pipeline
-    private let evaluation: EvaluationPolicy
     private let tableWaiter: TableWaiter
     private let scripts: ScriptResolver
     private let programSender: ProgramSender
@@ -29,19 +23,16 @@ final class ProgramExecutor {
     @exclusivity(unchecked) private var lanes: ProgramLanes
     /// The revision of the cluster map when a command was last added to an empty queue.
     @exclusivity(unchecked) private var revision = Revision.none
-    /// The total size in bytes of the commands that were queued since all lanes were last empty, including answered
-    /// commands.
-    @exclusivity(unchecked) private var queuedBytes = 0
 
     init(
         _ connection: Connection, _ keyspace: Keyspace, _ transaction: ClientTransaction,
-        _ pipeline: Pipeline, _ usage: UsageRecorder, _ evaluation: EvaluationPolicy,
+        _ pipeline: Pipeline, _ usage: UsageRecorder,
         _ tableWaiter: TableWaiter, _ replay: CommandReplay, _ scripts: ScriptResolver,
         _ programSender: ProgramSender, _ evaluator: TransactionEvaluator
     ) {
         router = pipeline.router
         (self.keyspace, self.pipeline, self.tableWaiter) = (keyspace, pipeline, tableWaiter)
-        (self.transaction, self.evaluation) = (transaction, evaluation)
+        self.transaction = transaction
         (self.scripts, self.programSender, self.evaluator) = (scripts, programSender, evaluator)
         lanes = ProgramLanes(
             main: ProgramLane(connection, keyspace, pipeline, usage, replay, programSender))
@@ -103,12 +94,6 @@ final class ProgramExecutor {
 
     func execute(_ command: ParsedCommand, _ id: CommandID) throws(DatabaseError) {
         if id.isPublish { return evaluator.publish(command, id) }
-        guard router.formatVersion >= .programs else {
-            guard router.knowsFormatVersion || pipeline.isMapConfirmed else {
-                return tableWaiter.confirmMap(command)
-            }
-            throw Self.needsFormatVersion6
-        }
         guard let database = router.core.map.table(of: keyspace.database) else {
             guard isEmpty || evaluator.isPlanning else {
                 return pipeline.postpone(command, .waitingForEarlier)
@@ -116,7 +101,6 @@ final class ProgramExecutor {
             return try respondWithoutDatabase(command, id)
         }
         invariant(transaction.isPlanning == evaluator.isPlanning)
-        if id.traits.createsHash, !admitsHashWrite(command) { return }
         var timeout: Nanoseconds?
         if case .command(let parse?) = id.program { timeout = try parse(command) }
         var queued = QueuedCommand(command, id)
@@ -134,8 +118,7 @@ final class ProgramExecutor {
         }
         guard
             queued.byteCount <= Limits.programBytesMax
-                || programSender.allowsPieces && (timeout == nil || evaluator.isPlanning)
-                || !evaluator.isPlanning && lanes.main.mayDivide(id)
+                || timeout == nil || evaluator.isPlanning
         else {
             throw ProgramSender.tooLarge
         }
@@ -160,31 +143,6 @@ final class ProgramExecutor {
             layout: .shards(router.core.map.revision),
             key: command.key?.withUnsafeBytes { database.locate(key: $0).shard.rawValue },
             isExclusive: canBlock || command.needsRules || command.additionalKeyCount > 0)
-    }
-
-    /// Returns true if a write to a hash may be queued now. Where hashes stay inline, a write that could overflow the
-    /// hash's record must first wait for earlier commands or for a conversion to a table. It is then deferred, and the
-    /// result is false.
-    private func admitsHashWrite(_ command: ParsedCommand) -> Bool {
-        guard evaluation.keepsHashesInline, evaluator.need != .required else { return true }
-        let name = command[1]
-        let canBeTable = evaluation.convertsByGrowth && Limits.isValidTableName(name)
-        // In the record, a field and its value take about 8 bytes more than their content.
-        var byteCount = command.byteCount - name.count + 4 * (command.count - 2)
-        // A transaction that exceeds a plan could not use the table.
-        if canBeTable, evaluator.isPlanning, !transaction.exceedsPlan {
-            byteCount = evaluator.addWrite(of: byteCount, to: name)
-        }
-        let needsTable = canBeTable && byteCount > Limits.valueBytesMax
-        // A queued command may change the key, so it must run before the table is requested.
-        if !isEmpty, needsTable || canBeTable && queuedBytes > HashGrowth.burstBytesMax {
-            pipeline.postpone(command, .waitingForEarlier)
-        } else if needsTable {
-            tableWaiter.awaitOwnTable(command)
-        } else {
-            return tableWaiter.admitsGrowth(by: command)
-        }
-        return false
     }
 
     /// Handles a command while the selected database has no table. A non-blocking read is answered as if the database
@@ -218,8 +176,7 @@ final class ProgramExecutor {
     private func append(
         _ queued: QueuedCommand, to lane: ProgramLanes.Request, timeout: Nanoseconds?
     ) {
-        if isEmpty { (revision, queuedBytes) = (router.core.map.revision, 0) }
-        queuedBytes += queued.byteCount
+        if isEmpty { revision = router.core.map.revision }
         if let key = lane.key { pipeline.replies[queued.slot].tally = key }
         lanes.assign(lane).append(queued, timeout: timeout)
         pipeline.markResumable()

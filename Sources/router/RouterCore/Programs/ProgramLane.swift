@@ -116,7 +116,7 @@ final class ProgramLane {
             } else if divided != nil {
                 sendPart(destination)
             } else if queue.first!.byteCount > Limits.programBytesMax,
-                !programSender.allowsPieces || mayDivide(pipeline.commandID(slot))
+                mayDivide(pipeline.commandID(slot))
             {
                 divideFirst(after: ProgramSender.tooLarge)
             } else {
@@ -131,12 +131,14 @@ final class ProgramLane {
 
     private func sendProgram(_ destination: Destination) {
         var route = programSender.route(of: queue.first!.key)
-        let batch = ProgramBatch(pipeline: queue, allowsPieces: programSender.allowsPieces) {
+        let batch = ProgramBatch(pipeline: queue) {
             $0.denial == nil && !isAbandoned($0.slot)
                 && programSender.route(of: $0.key)?.location.shard == route?.location.shard
         }
         sentCount = batch.count
         var program = programSender.program(of: batch)
+        // Where hashes stay inline, only this makes the leader stop at a read that must be sent in parts.
+        program.convertsHashes = programSender.keepsHashesInline
         if isBlocked(destination.slot), let route, let key = queue.first!.key {
             blocked!.prepare(&program, key: key, in: keyspace.database, at: route.location)
         }
@@ -179,8 +181,7 @@ final class ProgramLane {
             continues =
                 isOnRecords(first) && namesTable && isOnRecords(queue.first!)
             CommandReader.read(first.encoded) {
-                replay.run(
-                    $0, in: first.slot, on: keyspace.clientTable(named: $0[1])!.table.id, dispatch)
+                replay.run($0, in: first.slot, dispatch)
             }
         }
     }
@@ -188,7 +189,7 @@ final class ProgramLane {
     // MARK: Commands in parts
 
     /// Whether the command may run in parts: a hash command in database 0. A write may not if
-    /// hashes stay inline until they are converted to tables, since its later parts would not fit either.
+    /// hashes stay inline, since its later parts would not fit either.
     func mayDivide(_ id: CommandID) -> Bool {
         id.traits.target == .fields && keyspace.database.hasTables
             && !(id.spec.isWrite && programSender.keepsHashesInline)
@@ -375,9 +376,9 @@ final class ProgramLane {
     /// the map does not have the table yet. Fails the command if it cannot work on a table.
     private func awaitTable(_ destination: Destination) {
         guard queue.first!.acceptsTable else { return fail(ProgramSender.usesTable) }
-        let delay = namesTable ? .zero : CommandReplay.tablePollInterval
+        let delay = namesTable ? .zero : TableWaiter.pollInterval
         pipeline.schedule(after: delay, for: destination) { [unowned self] in
-            retry(destination, after: .conversionPending)
+            retry(destination, after: .tableIsBeingCreated)
         }
     }
 
@@ -388,8 +389,7 @@ final class ProgramLane {
     func reauthorize() {
         for index in queue.indices
         where queue[index].lookup == nil {
-            var encoded: Bytes = []
-            queue[index].encode(into: &encoded)
+            let encoded = queue[index].encoded
             CommandReader.read(encoded) {
                 let denial = connection.currentDenial(of: $0)
                 queue[index].denial = denial

@@ -21,8 +21,7 @@ final class ProgramSender {
     static let tooLarge = DatabaseError(
         .tooLarge,
         "command too large: at most \(Limits.programBytesMax >> 20) MiB are allowed for a blocking"
-            + " command, for the scripts and watched keys of a transaction, or below cluster format"
-            + " version 7")
+            + " command, and for the scripts and watched keys of a transaction")
     static let usesTable = DatabaseError(
         .wrongKind,
         "a key is a table, which collection commands, scripts and transactions with them cannot"
@@ -58,10 +57,6 @@ final class ProgramSender {
 
     var keepsHashesInline: Bool { evaluation.keepsHashesInline }
 
-    /// Whether the cluster's format version allows a program whose commands exceed one frame, and which the leader
-    /// therefore fetches in pieces.
-    var allowsPieces: Bool { router.formatVersion >= .largeCommits }
-
     /// Returns the route of a key. Commands without a key go to the shard that stores the scripts.
     func route(of key: Bytes?) -> ClusterMap.Route? {
         (key ?? ReservedKey.script([])).withUnsafeBytes { keyspace.keyRoute($0) }
@@ -72,12 +67,11 @@ final class ProgramSender {
         (program.commands, program.scripts) = (batch.commands, batch.scripts)
         if !batch.pieces.isEmpty { program.transfer = batch.pieces.size }
         program.inlinedScriptBytes = batch.inlinedScriptBytes
-        program.convertsHashes = keepsHashesInline
         if batch.needsRules { connection.prepareScripts(of: &program) }
         return program
     }
 
-    /// Encodes a program, with the router's settings for large hashes in `database`, or in the selected database if
+    /// Encodes a program, with the way to store large hashes in `database`, or in the selected database if
     /// that is nil. `unchargedBytes` in the result is the number of bytes that quotas do not count. Throws if the
     /// program is too large.
     func encode(_ program: consuming Program, for database: DatabaseID? = nil) throws(DatabaseError)
@@ -87,7 +81,7 @@ final class ProgramSender {
             database == nil && keepsHashesInline
             ? .inline : evaluation.largeHashes(in: database ?? keyspace.database)
         program.droppedTable = droppedTable
-        if router.formatVersion >= .fairShares { program.user = connection.userName }
+        program.user = connection.userName
         let encoded = program.encodeForQuotas()
         guard encoded.bytes.count <= Limits.programBytesMax + ProgramBatch.pipelineBytesMax else {
             throw Self.tooLarge
@@ -163,12 +157,9 @@ final class ProgramSender {
 
     // MARK: Replies
 
-    /// Publishes the messages of a program that has committed, and schedules the conversion of its large hashes.
+    /// Publishes the messages of a program that has committed.
     func didCommit(_ result: ProgramResult) {
         router.sharding.count(result.shardingObstacles, in: keyspace.database)
-        for hash in result.largeHashes where evaluation.convertsByGrowth {
-            router.recordLargeHash(hash.key, isNew: hash.isNew, of: connection)
-        }
         for message in result.messages {
             router.publish(message, from: connection, isCommitted: true)
         }

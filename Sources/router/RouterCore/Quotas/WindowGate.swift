@@ -33,7 +33,7 @@ final class WindowGate {
     func run(_ command: ParsedCommand, isBlocked: (UInt32) -> Bool, _ execute: () -> Void) -> Bool {
         releaseAnswered()
         let windows =
-            router.formatVersion >= .fairShares && mayBeProgram(command)
+            mayBeProgram(command)
             ? router.quotas.windows(
                 user: pipeline.connection.user, table: keyspace.database.tableName) : []
         if let full = windows.first(where: mustWait) {
@@ -69,7 +69,7 @@ final class WindowGate {
     private func mustWait(for window: ProgramWindow) -> Bool {
         let deferred = pipeline.deferred
         // Waiting would discard what the command has learned for this run.
-        if deferred.isMapConfirmed || deferred.isHashFound || deferred.needsEvaluation {
+        if deferred.isMapConfirmed || deferred.needsEvaluation {
             return false
         }
         return window.freePlaces(now: router.now) == 0

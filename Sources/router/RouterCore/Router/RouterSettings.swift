@@ -7,8 +7,6 @@ public struct RouterSettings: Sendable {
     /// Stale reads prefer the replicas in this zone.
     public var zone = ""
     public var clientsMax = 10_000
-    /// Whether a large hash is converted to a table even where it could be stored in pages.
-    public var convertsLargeHashes = false
     public var loginTimeout = Nanoseconds.seconds(10)
     /// The limit on the bytes of all clients' buffered commands, such as incomplete ones and those queued after MULTI.
     public var inputBytesMax = 512 << 20
@@ -17,9 +15,6 @@ public struct RouterSettings: Sendable {
     /// Whether slow requests are recorded without their keys.
     public var redactsKeys = false
     public var password: Bytes?
-    /// The password as release 0.1 parsed it, with quotes or a comment, which clients may still send. Nil if it
-    /// is the same.
-    public var formerPassword: Bytes?
     /// Whether clients on other hosts may go without credentials wherever local ones may.
     public var isOpenToOtherHosts = false
     /// Whether clients other than trusted proxies must use TLS.
@@ -39,6 +34,4 @@ public struct RouterSettings: Sendable {
         tuning.pendingBytesMax = min(
             tuning.pendingBytesMax, max(half / 8, Limits.frameBytesMax))
     }
-
-    var ownPasswords: [Bytes] { [password, formerPassword].compactMap { $0 } }
 }

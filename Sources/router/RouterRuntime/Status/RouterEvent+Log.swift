@@ -17,10 +17,6 @@ extension RouterEvent {
             log.notice(
                 "client closed: its user was dropped, disabled or revoked, or its password was changed",
                 [LogField("user", user), LogField("address", address)])
-        case .formerPasswordUsed(let address):
-            log.warning(
-                "a client sent auth.password including the quotes or comment around it in the settings file",
-                [LogField("address", address)])
         case .httpRequest(let address):
             log.warning(
                 "client closed: it sent an HTTP request to the Redis port",
@@ -36,8 +32,6 @@ extension RouterEvent {
                 [LogField("user", user), LogField("address", address)])
         case .outputLimitExceeded(let error, let address):
             log.warning("client \(address) closed: \(error.message)")
-        case .hashNotConverted(let error):
-            log.warning("cannot convert a large inline hash to a table: \(error.message)")
         case .subscriptionsEnded(let clients):
             log.notice(
                 "closing subscribers: the pub/sub hub changed, was lost, or dropped their subscriptions",
