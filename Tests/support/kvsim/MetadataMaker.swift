@@ -1,5 +1,6 @@
 // kvsim metadata: the metadata of a large cluster on disk, for measuring what real processes do with it.
 
+import BuildInfo
 import ControllerCore
 import FleetCore
 import Glibc
@@ -80,9 +81,12 @@ struct MetadataMaker {
         if mkdir(directory, 0o755) != 0, errno != EEXIST { fail("cannot make \(directory)") }
         let files = try MetadataRaftFiles(directory: directory + "/quorum")
         guard try files.identity() == nil else { fail("\(directory) holds metadata already") }
+        let mark = FormatVersionMarker(
+            formatVersion: fleet.controller.formatVersion.rawValue, version: BuildInfo.version)
         try files.create(
             MetadataRaftIdentity(
-                cluster: fleet.controller.cluster, replica: ReplicaID(1), name: peers[0].name),
+                cluster: fleet.controller.cluster, replica: ReplicaID(1), name: peers[0].name,
+                mark: mark),
             image: image)
         row("a controller's data", directory)
     }
@@ -116,8 +120,11 @@ struct MetadataMaker {
         for (index, node) in fleet.nodes.enumerated() {
             guard let record = controller.nodes[node.id]?.record else { continue }
             var writer = ByteWriter()
-            Hello(role: .node, cluster: controller.cluster, node: node.id, name: node.name)
-                .append(to: &writer)
+            Hello(
+                role: .node, cluster: controller.cluster, node: node.id, name: node.name,
+                formatVersions: .supported(from: controller.formatVersion)
+            )
+            .append(to: &writer)
             let head = NodeInventory(
                 cluster: controller.cluster, node: record, controllerTerm: controller.term,
                 isControlled: false, mapRevision: controller.mapRevision, nodes: records,

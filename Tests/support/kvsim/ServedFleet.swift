@@ -50,7 +50,7 @@ final class ServedFleet {
 
     func registration(of node: Int) -> NodeRegistration {
         model.traffic?.resendSizes()
-        var registration = model.nodes[node].registration(formatVersion: .first)
+        var registration = model.nodes[node].registration(formatVersion: .lowest)
         registration.adminAddress = adminAddress
         return registration
     }

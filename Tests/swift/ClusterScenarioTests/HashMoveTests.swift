@@ -1,4 +1,4 @@
-// Splits and logged moves of a HASH table under load. Scans merge all virtual ranges, even while some are copied.
+// Splits and moves of a HASH table under load. Scans merge all virtual ranges, even while some are copied.
 
 import KVBase
 import ShardCore
@@ -54,6 +54,7 @@ import Testing
         try script.switchOwner(to: 2, epoch: 2)
         try load.waitForProgress(30)
         try checkScans(script.cluster)
+        if !variant.isSlow { try script.waitForCopy(epoch: 2) }
         try #require(script.isCopying(2) == variant.isSlow)
         try script.switchOwner(to: 1, epoch: 3)
         try checkScans(script.cluster)

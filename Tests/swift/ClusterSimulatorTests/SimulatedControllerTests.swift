@@ -86,12 +86,11 @@ import Testing
         }
     }
 
-    @Test(arguments: [FormatVersion.first, .third, .fifth, .sixth])
-    func initialFormatIsHeldUntilReleased(format: FormatVersion) throws {
-        let cluster = try controllersOnly(3, format: format)
+    @Test func initialFormatIsHeldUntilReleased() throws {
+        let cluster = try controllersOnly(3, format: .lowest)
         defer { cluster.shutDown() }
         try cluster.run(for: .seconds(4))
-        #expect(cluster.core?.formatUpgrade.admitted == format)
+        #expect(cluster.core?.formatUpgrade.admitted == .lowest)
         try cluster.admin(API.SetSetting(name: "upgrade.hold", value: "off"))
         try cluster.wait("the upgrade") { cluster.core?.formatVersion == .highest }
     }

@@ -12,15 +12,14 @@ import Testing
 @Suite struct ConditionalTransactionTests {
     /// How the records `a` and `z` of `accounts` are stored.
     enum Storage: CaseIterable {
-        case table, inlineHash, pagedHash, hashInSplitKeyspace, hashWithoutPages
+        case table, inlineHash, pagedHash, hashInSplitKeyspace
     }
 
     private func start(_ storage: Storage, at version: FormatVersion = .highest) throws
         -> SimulatedCluster
     {
         var configuration = ClusterConfiguration(
-            smallLimits: true, controllerSettings: ["groups.initial": "1"],
-            routerSettings: ["hashes.convert": "\(storage == .hashWithoutPages)"])
+            smallLimits: true, controllerSettings: ["groups.initial": "1"])
         configuration.controllerOptions.initialFormat = version
         let cluster = try SimulatedCluster.start(configuration)
         try cluster.say("KV.CREATE log, SET n 0")
@@ -129,12 +128,12 @@ import Testing
         try cluster.expect("HMGET accounts a z", "[4 6]")
     }
 
-    @Test(arguments: [FormatVersion.fifth, .sixth, .seventh], [Storage.table, .inlineHash])
-    func olderFormatsAbortOrRefuse(version: FormatVersion, storage: Storage) throws {
-        let cluster = try start(storage, at: version)
+    @Test(arguments: [Storage.table, .inlineHash])
+    func theLowestFormatAbortsOrRefuses(storage: Storage) throws {
+        let cluster = try start(storage, at: .lowest)
         defer { cluster.shutDown() }
         let reply = try exec("INCR n, HSET accounts a 0, KV.PUT accounts z 1 IF ABSENT", cluster)
-        #expect(reply.brief == (storage == .table && version >= .sixth ? "nil" : "ERR"))
+        #expect(reply.brief == (storage == .table ? "nil" : "ERR"))
         try cluster.expect("GET n, HMGET accounts a z", "0 [5 5]")
     }
 }

@@ -119,14 +119,4 @@ import Testing
         #expect(try cluster.eval(script, "1 s g").brief == "1")
         #expect(try cluster.eval(script, "1 s missing").brief == "NOGROUP")
     }
-
-    @Test func aClusterAtFormatVersion6CreatesNoGroup() throws {
-        var configuration = ClusterConfiguration()
-        configuration.controllerOptions.initialFormat = .sixth
-        let cluster = try SimulatedCluster.start(configuration)
-        defer { cluster.shutDown() }
-        try cluster.expect("XADD s 1 f v, XGROUP CREATE s g 0, XINFO GROUPS s", "1-0 ERR []")
-        let names = try #require(try cluster.redis("COMMAND", "LIST").elements).map(\.brief)
-        #expect(Set(names).isDisjoint(with: ["xgroup", "xgroup|create", "xack", "kv.xrestore"]))
-    }
 }

@@ -155,22 +155,3 @@ import Testing
         }
     }
 }
-
-@Suite struct DatabaseFormatTests {
-    @Test func scopesAndVerdictsWaitForTheFormatVersion() throws {
-        var configuration = ClusterConfiguration()
-        configuration.controllerOptions.initialFormat = .sixth
-        let cluster = try SimulatedCluster.start(configuration)
-        defer { cluster.shutDown() }
-        try cluster.admin(API.ChangeUser(name: "app", isNew: true, rules: [["*", "read"]]))
-        for rights in ["all@1", "all@channels"] {
-            let error = #expect(throws: DatabaseError.self) {
-                try cluster.admin(API.ChangeUser(name: "app", rules: [["*", rights]]))
-            }
-            #expect(error?.code == .refused)
-        }
-        try cluster.expect("SET a 1, RENAME a b", "OK OK")
-        try cluster.run(for: .seconds(6))
-        #expect(try cluster.admin(API.CheckSharding()).databases.map(\.verdict) == ["unknown"])
-    }
-}

@@ -1,87 +1,71 @@
-// Routers with `hashes.convert`, whose programs report the hashes that are to become tables.
+// A router of release 0.5 has inline hashes converted to tables, while clients use them through a current router.
 
+import AdminAPI
 import ClusterSimulator
+import ControllerCore
 import KVBase
-import RESP
-import SimulatedHosts
+import ShardCore
 import Testing
 
 @Suite struct HashConversionTests {
-    private func start() throws -> SimulatedCluster {
-        let cluster = try SimulatedCluster.start(
-            ClusterConfiguration(routerSettings: ["hashes.convert": "true"]))
-        try cluster.say("SET k v")
+    private func start(seed: UInt64) throws -> SimulatedCluster {
+        var configuration = ClusterConfiguration(
+            seed: seed, controllerSettings: ["groups.initial": "1"])
+        configuration.controllerOptions.initialFormat = .lowest
+        let cluster = try SimulatedCluster.start(configuration)
+        try cluster.say("KV.CREATE t, HSET t f v, HSET a:1 n 0, HSET z:1 n 0")
         return cluster
     }
 
-    private func value(_ byteCount: Int) -> String { String(repeating: "v", count: byteCount) }
-
-    @Test func aPipelineOfSmallWritesNeverOverflowsTheRecord() throws {
-        let cluster = try start()
-        defer { cluster.shutDown() }
-        let writes = (0..<300).map { ["HSET", "h:1", "f\($0)", value(10_000)] }
-        #expect(Set(try cluster.pipeline(writes, on: cluster.connect())) == [.integer(1)])
-        try cluster.expect("KV.TABLES, HLEN h:1", "[h:1] 300")
-    }
-
-    @Test func transactionsConvertAHashThatStaysLarge() throws {
-        let cluster = try start()
-        defer { cluster.shutDown() }
-        for _ in 0..<2 {
-            try cluster.say("MULTI, HSET h:1 f \(value(40_000)), EXEC")
-            try cluster.run(for: .seconds(2))
+    /// Repeats `round` during the conversions, and once more after them.
+    private func convert(_ names: [String], in cluster: SimulatedCluster, round: () throws -> Void)
+        throws
+    {
+        for name in names { try #require(cluster.activeController).convertHash(named: name) }
+        try cluster.waitUntilResolved(every: .zero) {
+            try round()
+            let tables = cluster.core?.tables.elements.filter { $0.state == .active } ?? []
+            return Set(names).isSubset(of: tables.map(\.name)) ? nil : "a hash is not converted"
         }
-        try cluster.expect("KV.TABLES, HSTRLEN h:1 f", "[h:1] 40000")
+        try round()
     }
 
-    @Test func writesThatFitOnlyATableTogetherConvertTheHash() throws {
-        let cluster = try start()
+    @Test(arguments: 1...UInt64(5)) func aPipelineFollowsItsHashIntoATable(seed: UInt64) throws {
+        let cluster = try start(seed: seed)
         defer { cluster.shutDown() }
-        try cluster.expect(
-            "MULTI, HSET h:1 a \(value(600_000)), HSET h:1 b \(value(600_000)), EXEC, KV.TABLES",
-            "OK QUEUED QUEUED [1 1] [h:1]")
-    }
-
-    @Test func aTransactionThatIsTooLongForATableConvertsNothing() throws {
-        let cluster = try start()
-        defer { cluster.shutDown() }
-        let writes = Array(repeating: "HSET h:1 f \(value(300))", count: 5_000)
-        try cluster.say("MULTI, \(writes.joined(separator: ",")), EXEC")
-        try cluster.expect("KV.TABLES, HLEN h:1", "[] 1")
-    }
-
-    /// These transactions could not use the table afterwards.
-    @Test func transactionsWithCollectionsConvertNothing() throws {
-        let cluster = try start()
-        defer { cluster.shutDown() }
-        for count in 1...3 {
+        let client = cluster.connect()
+        var count = 0
+        try convert(["a:1"], in: cluster) {
             try cluster.expect(
-                "MULTI, HSET h:1 f\(count) \(value(40_000)), RPUSH list x, EXEC",
-                "OK QUEUED QUEUED [1 \(count)]")
-            try cluster.run(for: .seconds(2))
+                """
+                HINCRBY a:1 n 1, HSET t f v, TYPE a:1, HINCRBY a:1 n 1, HGET a:1 n, \
+                MULTI, HINCRBY a:1 n 1, EXEC
+                """,
+                "\(count + 1) 0 hash \(count + 2) \(count + 2) OK QUEUED [\(count + 3)]", on: client
+            )
+            count += 3
         }
-        try cluster.expect("KV.TABLES", "[]")
+        try cluster.expect("KV.TABLES, HLEN a:1, DEL a:1, KV.TABLES", "[a:1 t] 1 1 [t]")
     }
 
-    @Test func aHashWithATTLRefusesAWholeWriteThatDoesNotFit() throws {
-        let cluster = try start()
+    @Test(arguments: 1...UInt64(6)) func aPipelineFollowsHashesOfTwoShards(seed: UInt64) throws {
+        let cluster = try start(seed: seed)
         defer { cluster.shutDown() }
-        let write = "HSET h:1 b x c \(value(600_000))"
-        try cluster.expect(
-            "HSET h:1 a x, EXPIRE h:1 99, HSET h:1 a \(value(600_000)), \(write), HLEN h:1",
-            "1 1 0 TOOLARGE 1")
-        try cluster.expect(
-            "MULTI, \(write), INCR n, EXEC, HLEN h:1, KV.TABLES",
-            "OK QUEUED QUEUED [TOOLARGE 1] 1 []")
-    }
-
-    @Test func aReplyMayExceedTheLimitOfAProgram() throws {
-        let cluster = try start()
-        defer { cluster.shutDown() }
-        try cluster.say("HSET h:1 a x, EXPIRE h:1 99, HSET h:1 a \(value(900_000))")
-        let reads = [["HMGET", "h:1"] + Array(repeating: "a", count: 12)]
-        let replies = try cluster.pipeline(
-            reads + [["HRANDFIELD", "h:1", "-12", "WITHVALUES"]], on: cluster.connect())
-        #expect(replies.map { $0.elements?.count { $0.bytes?.count == 900_000 } } == [12, 12])
+        try cluster.admin(API.Split(table: "_keys", at: "m", to: "none"))
+        try cluster.waitUntilSettled()
+        try #require(cluster.shards(of: 0).count == 2)
+        let client = cluster.connect()
+        var count = 0
+        try convert(["z:1", "a:1"], in: cluster) {
+            let (one, two) = (count + 1, count + 2)
+            try cluster.expect(
+                """
+                HINCRBY a:1 n 1, HINCRBY z:1 n 1, HGETALL z:1, HINCRBY z:1 n 1, TYPE a:1, \
+                HLEN a:1, HINCRBY a:1 n 1, HGET z:1 n
+                """,
+                "\(one) \(one) [n \(one)] \(two) hash 1 \(two) \(two)", on: client)
+            count += 2
+        }
+        try cluster.expect("KV.TABLES", "[a:1 t z:1]")
     }
 }

@@ -16,7 +16,7 @@ import Testing
         return cluster
     }
 
-    @Test(arguments: [FormatVersion.sixth, .seventh])
+    @Test(arguments: [FormatVersion.lowest, .highest])
     func aReadFollowsAWriteOfItsPipeline(version: FormatVersion) throws {
         let cluster = try start(version)
         defer { cluster.shutDown() }
@@ -27,7 +27,7 @@ import Testing
         }
     }
 
-    @Test(arguments: [FormatVersion.sixth, .seventh])
+    @Test(arguments: [FormatVersion.lowest, .highest])
     func aTransactionReturnsTheSequencersBeforeAndAfterItsWrite(version: FormatVersion) throws {
         let cluster = try start(version)
         defer { cluster.shutDown() }

@@ -102,7 +102,7 @@ import Testing
         #expect(page.elements?[1].elements?[3].text == "f000008")
     }
 
-    /// Each exceeds a limit of evaluation, and worked when such a hash was a table.
+    /// Each exceeds a limit of evaluation.
     @Test func largeCommandsRunInParts() throws {
         let cluster = try SimulatedCluster.start()
         defer { cluster.shutDown() }
@@ -228,31 +228,6 @@ import Testing
         try cluster.expect("KV.TABLES, HLEN h:1, EXPIRE h:1 99", "[] 401 1")
     }
 
-    @Test(arguments: 1...UInt64(5)) func aPipelineFollowsItsHashIntoATable(seed: UInt64) throws {
-        let cluster = try SimulatedCluster.start(
-            ClusterConfiguration(seed: seed, routers: 2, routerSettings: ["hashes.convert": "true"])
-        )
-        defer { cluster.shutDown() }
-        try cluster.say("HSET h:1 n 0, KV.CREATE other, HSET other f v")
-        let (client, converter) = (cluster.connect(), cluster.connect(router: 1))
-        defer { converter.close() }
-        var converted: [RESPReply]?
-        converter.send([["KV.PUT", "h:1", "p", largestValue]]) { converted = $0 }
-        var count = 0
-        repeat {
-            try cluster.expect(
-                """
-                HINCRBY h:1 n 1, HSET other f v, TYPE h:1, HINCRBY h:1 n 1, HGET h:1 n, \
-                MULTI, HINCRBY h:1 n 1, EXEC
-                """,
-                "\(count + 1) 0 hash \(count + 2) \(count + 2) OK QUEUED [\(count + 3)]", on: client
-            )
-            count += 3
-        } while converted == nil && count < 3_000
-        try cluster.wait("the conversion") { converted != nil }
-        try cluster.expect("KV.TABLES, HLEN h:1", "[h:1 other] 2")
-    }
-
     @Test func tablesAndHashesShareRoundTrips() throws {
         let cluster = try SimulatedCluster.start()
         defer { cluster.shutDown() }
@@ -276,23 +251,6 @@ import Testing
         try cluster.waitUntilSettled()
         #expect(cluster.shards(of: 0).count == 1)
         try cluster.expect("HKEYS h:1", "[f000000]")
-    }
-
-    @Test(arguments: [false, true]) func conversionRemainsWhereThereAreNoPages(isSplit: Bool) throws
-    {
-        let cluster = try SimulatedCluster.start(
-            ClusterConfiguration(routerSettings: ["hashes.convert": "\(!isSplit)"]))
-        defer { cluster.shutDown() }
-        try cluster.say("SET z v")
-        if isSplit {
-            try cluster.admin(API.Split(table: "_keys", at: "m"))
-            try cluster.waitUntilSettled()
-        }
-        for _ in 0..<2 {
-            try cluster.say(Self.fill("h:1"))
-            try cluster.run(for: .seconds(2))
-        }
-        try cluster.expect("KV.TABLES, HLEN h:1", "[h:1] 400")
     }
 
     @Test func aRouterThatHasJustStartedMakesNoTableOfAHash() throws {

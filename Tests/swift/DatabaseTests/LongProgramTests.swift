@@ -259,22 +259,15 @@ import Testing
         try cluster.expect("SELECT 1, LLEN l", "OK 20")
     }
 
-    @Test(arguments: [FormatVersion.sixth, .seventh])
-    func aScriptReadsMoreThanAFrameAndAClientFromVersion7(version: FormatVersion) throws {
-        var configuration = ClusterConfiguration()
-        configuration.controllerOptions.initialFormat = version
-        let cluster = try SimulatedCluster.start(configuration)
+    @Test func aScriptAndAClientReadMoreThanAFrame() throws {
+        let cluster = try SimulatedCluster.start()
         defer { cluster.shutDown() }
         let push =
             "RPUSH l" + String(repeating: " " + String(repeating: "x", count: 900_000), count: 5)
         try cluster.expect("SELECT 1, \(push), \(push)", "OK 5 10")
         let read = [["SELECT", "1"], ["LRANGE", "l", "0", "-1"]]
         let reply = try cluster.pipeline(read, on: cluster.connect())[1]
-        if version == .sixth {
-            #expect(reply.brief == "TOOLARGE")
-        } else {
-            #expect(reply.elements?.map(\.bytes?.count) == Array(repeating: 900_000, count: 10))
-        }
+        #expect(reply.elements?.map(\.bytes?.count) == Array(repeating: 900_000, count: 10))
         #expect(
             try cluster.eval("return #redis.call('lrange', 'l', 0, -1)", database: 1).brief == "10")
     }

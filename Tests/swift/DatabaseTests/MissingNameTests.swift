@@ -27,12 +27,12 @@ import Testing
         return cluster
     }
 
-    @Test(arguments: [FormatVersion.fifth, .sixth, .seventh, .highest], [false, true])
+    @Test(arguments: [FormatVersion.lowest, .highest], [false, true])
     func everyWriteCreatesAHash(version: FormatVersion, isSplit: Bool) throws {
         let cluster = try start(version, isSplit: isSplit)
         defer { cluster.shutDown() }
-        // Only this format version refuses it, where the hash cannot get pages.
-        let queued = version == .seventh && isSplit ? [] : ["MULTI, KV.PUT @ f 1, EXEC"]
+        // The transaction is refused before that format version, where the hash cannot get pages.
+        let queued = version < .recordsInHashes && isSplit ? [] : ["MULTI, KV.PUT @ f 1, EXEC"]
         for (index, write) in (queued + Self.writes).enumerated() {
             try cluster.say(write.replacing("@", with: "h\(index)"))
             try cluster.expect(
@@ -50,20 +50,12 @@ import Testing
             "CONDITION 0 0 OK 0")
     }
 
-    @Test func formatVersion1HasOnlyTables() throws {
-        let cluster = try start(.first)
-        defer { cluster.shutDown() }
-        try cluster.say("HSET a f 1, KV.PUT b f 1")
-        try cluster.expect("KV.TABLES, HGET a f, HGET b f", "[a b] 1 1")
-    }
-
-    /// Without pages, only the conversion to a table lets a hash outgrow its record.
-    @Test(arguments: [false, true]) func recordsOutgrowAnInlineHash(isSplit: Bool) throws {
-        let cluster = try start(isSplit: isSplit)
+    @Test func recordsOutgrowAnInlineHash() throws {
+        let cluster = try start()
         defer { cluster.shutDown() }
         let value = String(repeating: "v", count: 20_000)
         let writes = (0..<100).map { ["KV.PUT", "h", "f\($0)", value] }
         #expect(try !cluster.pipeline(writes, on: cluster.connect()).contains(where: \.isError))
-        try cluster.expect("HLEN h, KV.TABLES", isSplit ? "100 [h]" : "100 []")
+        try cluster.expect("HLEN h, KV.TABLES", "100 []")
     }
 }

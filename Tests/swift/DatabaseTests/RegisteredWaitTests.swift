@@ -36,18 +36,15 @@ import Testing
         return try #require(cluster.routers[0].metric(name))
     }
 
-    @Test(arguments: [FormatVersion.sixth, .seventh])
-    func waitingSendsNothingOnceItIsRegistered(version: FormatVersion) throws {
-        var configuration = ClusterConfiguration()
-        configuration.controllerOptions.initialFormat = version
-        let cluster = try start(configuration)
+    @Test func waitingSendsNothingOnceItIsRegistered() throws {
+        let cluster = try start(ClusterConfiguration())
         defer { cluster.shutDown() }
         let workers = try (0..<20).map { _ in try block("BLPOP q 0", cluster) }
         let before = try metric("kvrouter_operations_sent_total", cluster)
         try cluster.run(for: .seconds(8))
         let sent = try metric("kvrouter_operations_sent_total", cluster) - before
-        #expect((sent < 20) == (version == .seventh), "\(sent)")
-        #expect((try metric("kvrouter_pending_bytes", cluster) == 0) == (version == .seventh))
+        #expect(sent < 20)
+        #expect(try metric("kvrouter_pending_bytes", cluster) == 0)
         try write("RPUSH q a b", cluster)
         #expect(workers.prefix(3).map(\.replies) == ["OK [q a]", "OK [q b]", nil])
     }
@@ -83,7 +80,7 @@ import Testing
     /// From format version 8, such a reader stays blocked.
     @Test func anOrdinaryWriteWakesTheReadersOfAStream() throws {
         var configuration = ClusterConfiguration()
-        configuration.controllerOptions.initialFormat = .seventh
+        configuration.controllerOptions.initialFormat = .lowest
         let cluster = try start(configuration)
         defer { cluster.shutDown() }
         let reader = try block("XREAD BLOCK 0 STREAMS s $", cluster)

@@ -111,15 +111,4 @@ import Testing
         }
         try cluster.expect("EXPIRE h 99, KV.CREATE t, HSET t f v, KV.TABLES", "1 OK 1 [t]")
     }
-
-    @Test func databasesNeedFormatVersion6() throws {
-        var configuration = ClusterConfiguration()
-        configuration.controllerOptions.initialFormat = .fifth
-        let cluster = try SimulatedCluster.start(configuration)
-        defer { cluster.shutDown() }
-        try cluster.expect(
-            "SET k v, SELECT 0, SELECT 1, FLUSHDB, FLUSHALL, COPY k l DB 1, GET k, CONFIG GET databases",
-            "OK OK ERR ERR ERR ERR v [databases 1]")
-        #expect(throws: DatabaseError.self) { try cluster.declareSharded(1) }
-    }
 }

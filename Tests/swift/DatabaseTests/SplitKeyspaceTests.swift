@@ -1,4 +1,4 @@
-// Inline hashes in a split `_keys`. Routers send their commands as programs, or at format version 6 as plain operations.
+// Inline hashes in a split `_keys`. They cannot get pages there.
 
 import AdminAPI
 import ClusterSimulator
@@ -10,7 +10,7 @@ import SimulatedHosts
 import Testing
 
 @Suite struct SplitKeyspaceTests {
-    private static let versions = [FormatVersion.sixth, .seventh, .highest]
+    private static let versions = [FormatVersion.lowest, .highest]
     private static let increments = "MULTI, HINCRBY a:1 n 1, HINCRBY z:1 n 1, EXEC"
 
     /// `_keys` is split at `m`. Its shards and the table `t` are in one group.
@@ -83,29 +83,40 @@ import Testing
         try incrementWhileOperating()
     }
 
-    @Test(arguments: 1...UInt64(6)) func aPipelineFollowsItsHashesIntoTables(seed: UInt64) throws {
-        let cluster = try start(seed: seed)
+    // MARK: Large hashes
+
+    @Test(arguments: versions) func aFullHashRefusesWritesAndStaysAHash(version: FormatVersion)
+        throws
+    {
+        let cluster = try start(version)
         defer { cluster.shutDown() }
-        try cluster.say("HSET a:1 n 0, HSET z:1 n 0")
-        let (client, converter) = (cluster.connect(), cluster.connect(router: 1))
-        defer { converter.close() }
-        var converted: [RESPReply]?
-        converter.send(["z:1", "a:1"].map { ["KV.PUT", $0, "n", largestValue, "IF", "ABSENT"] }) {
-            converted = $0
+        let value = String(repeating: "v", count: 100_000)
+        try cluster.expect(
+            (0..<11).map { "HSET z:1 f\($0) \(value)" }.joined(separator: ","),
+            String(repeating: "1 ", count: 10) + "TOOLARGE")
+        try cluster.run(for: .seconds(2))
+        let queuedPut = version < .recordsInHashes ? "ERR" : "[TOOLARGE]"
+        for (key, value) in [("z:1", value), ("a:1", largestValue)] {
+            let (set, put) = ("HSET \(key) small x new \(value)", "KV.PUT \(key) new \(value)")
+            try cluster.expect("\(set), \(put)", "TOOLARGE TOOLARGE")
+            try cluster.expect("MULTI, \(set), EXEC", "OK QUEUED [TOOLARGE]")
+            try cluster.expect("MULTI, \(put), EXEC", "OK QUEUED \(queuedPut)")
         }
-        var count = 0
-        repeat {
-            let (one, two) = (count + 1, count + 2)
-            try cluster.expect(
-                """
-                HINCRBY a:1 n 1, HINCRBY z:1 n 1, HGETALL z:1, HINCRBY z:1 n 1, TYPE a:1, \
-                HLEN a:1, HINCRBY a:1 n 1, HGET z:1 n
-                """,
-                "\(one) \(one) [n \(one)] \(two) hash 1 \(two) \(two)", on: client)
-            count += 2
-        } while converted == nil && count < 3_000
-        #expect(converted?.map(\.brief) == ["CONDITION", "CONDITION"])
-        try cluster.expect("KV.TABLES", "[a:1 t z:1]")
+        try cluster.expect("HLEN z:1, EXISTS a:1, HSET z:1 small x", "10 0 1")
+        try cluster.run(for: .seconds(2))
+        try cluster.expect("KV.TABLES, EXPIRE z:1 99", "[t] 1")
+    }
+
+    @Test func aReplyMayExceedTheLimitOfAProgram() throws {
+        let cluster = try start()
+        defer { cluster.shutDown() }
+        try cluster.expect("HSET z:1 a \(String(repeating: "v", count: 900_000))", "1")
+        let reads = [
+            ["HMGET", "z:1"] + Array(repeating: "a", count: 12),
+            ["HRANDFIELD", "z:1", "-12", "WITHVALUES"],
+        ]
+        let replies = try cluster.pipeline(reads, on: cluster.connect())
+        #expect(replies.map { $0.elements?.count { $0.bytes?.count == 900_000 } } == [12, 12])
     }
 
     @Test(arguments: versions) func aHashWithATTLStaysInline(version: FormatVersion) throws {
@@ -185,17 +196,19 @@ import Testing
         try cluster.expect("HINCRBY z:1 n 1, STRLEN a15", "1 1000000")
     }
 
-    /// Its effects fit no log entry, but its commands do.
-    @Test(arguments: versions) func aTransactionWritesAlmost16MiB(version: FormatVersion) throws {
+    /// Its effects fit no log entry, although its commands do.
+    @Test(arguments: versions) func aTransactionOfAlmost16MiBFailsWhole(version: FormatVersion)
+        throws
+    {
         let cluster = try start(version)
         defer { cluster.shutDown() }
         let writes = (0..<16).map { "SETRANGE a\($0) 1044999 x" }.joined(separator: ",")
         let reply = try cluster.say("MULTI, \(writes), HINCRBY z:1 n 1, EXEC, HINCRBY z:1 n 1")
-        #expect(reply.hasSuffix("1045000 1] 2"))
-        try cluster.expect("STRLEN a0, STRLEN a15", "1045000 1045000")
+        #expect(reply.hasSuffix("QUEUED TOOLARGE 1"))
+        try cluster.expect("STRLEN a0, STRLEN a15", "0 0")
     }
 
-    /// The reply has 9 MB, which the router can build from one field.
+    /// The reply has 9 MB, which only a transaction on one shard can return.
     @Test(arguments: versions, ["a:1", "z:2", "t"])
     func aTransactionRepeatsALargeField(version: FormatVersion, counter: String) throws {
         let cluster = try start(version)
@@ -207,10 +220,14 @@ import Testing
         let replies = try cluster.pipeline(commands(script), on: cluster.connect())
         let results = try #require(replies[3].elements)
         #expect(results[0] == .integer(1) && replies[4].brief == "1")
-        #expect(results[1].elements?.count == 300)
+        if counter == "z:2" {
+            #expect(results[1].elements?.count == 300)
+        } else {
+            #expect(results[1].brief == "TOOLARGE")
+        }
     }
 
-    @Test(arguments: versions) func writesThatFitNoHashOrTableFailTogether(version: FormatVersion)
+    @Test(arguments: versions) func theWritesOfABulkLoadFailTogether(version: FormatVersion)
         throws
     {
         let cluster = try start(version)
@@ -291,46 +308,5 @@ import Testing
         let total = try #require(Int(try cluster.say("HGET a:1 n")))
         #expect((values.count...values.count + unknownCount).contains(total))
         try cluster.expect("HGET z:1 n", "\(total)")
-    }
-
-    // MARK: Both format versions
-
-    /// Plain operations and programs share no code that evaluates a command at the router or in a transaction, so each
-    /// checks the other.
-    @Test(arguments: 1...UInt64(3)) func programsReplyLikePlainOperations(seed: UInt64) throws {
-        var random = SeededRandom(seed: seed)
-        func pick(_ choices: [String]) -> String {
-            choices[Int(random.below(UInt64(choices.count)))]
-        }
-        func command(isQueued: Bool) -> String {
-            let keys = ["a:1", "a:2", "z:1", "z:2"]
-            let (key, other, field) = (pick(keys), pick(keys), pick(["f", "g", "h"]))
-            return pick([
-                "HSET \(key) \(field) 1", "HSET \(key) f x g 2", "HSETNX \(key) \(field) 3",
-                "HINCRBY \(key) \(field) 1", "HDEL \(key) \(field)", "HGET \(key) \(field)",
-                "HGETALL \(key)", "HMGET \(key) f h", "HLEN \(key)", "HSCAN \(key) 0",
-                "HEXPIRE \(key) 9999 FIELDS 1 \(field)", "HPERSIST \(key) FIELDS 1 \(field)",
-                "HGETDEL \(key) FIELDS 1 \(field)", "KV.GET \(key) \(field)",
-                "KV.GET \(key) \(field) QUORUM", "KV.LIST \(key) LIMIT 2",
-                isQueued ? "KV.DEL \(key) \(field)" : "HKEYS \(key)", "DEL \(key)",
-                "DEL \(key) \(other)", "SET \(key) v", "MGET \(key) \(other)",
-                "EXISTS \(key) \(other) t", "TYPE \(key)", "EXPIRE \(key) 9999", "PERSIST \(key)",
-                "HINCRBY t \(field) 1",
-            ])
-        }
-        let scripts = (0..<150).map { round in
-            let isQueued = round.isMultiple(of: 2)
-            let body = (0..<6).map { _ in command(isQueued: isQueued) }.joined(separator: ",")
-            return isQueued ? "MULTI, \(body), EXEC" : body
-        }
-        let replies = try Self.versions.map { version in
-            let cluster = try start(version)
-            defer { cluster.shutDown() }
-            let sequencer = #/[0-9a-f]{16}-[0-9a-f]{8}-[0-9a-f]{8}/#
-            return try scripts.map { try cluster.say($0).replacing(sequencer, with: "sequencer") }
-        }
-        for (index, script) in scripts.enumerated() {
-            try #require(replies[0][index] == replies[1][index], "\(script)")
-        }
     }
 }

@@ -18,13 +18,13 @@ import Testing
     }
 
     /// The table `t` and the hash `h:1` are in one group, and their fields `n` are 0.
-    private func start(isPaged: Bool, seed: UInt64 = 1, at version: FormatVersion = .highest) throws
+    private func start(isPaged: Bool, seed: UInt64 = 1) throws
         -> SimulatedCluster
     {
-        var configuration = ClusterConfiguration(
-            seed: seed, routers: 2, smallLimits: true, controllerSettings: ["groups.initial": "1"])
-        configuration.controllerOptions.initialFormat = version
-        let cluster = try SimulatedCluster.start(configuration)
+        let cluster = try SimulatedCluster.start(
+            ClusterConfiguration(
+                seed: seed, routers: 2, smallLimits: true,
+                controllerSettings: ["groups.initial": "1"]))
         try cluster.say(
             "KV.CREATE t, HSET t n 0, HSET h:1 n 0" + (isPaged ? ", " + Self.fill() : ""))
         return cluster
@@ -175,14 +175,13 @@ import Testing
         try cluster.expect("KV.TABLES, HSTRLEN h:1 f0, EXPIRE h:1 99", "[t] 20000 1")
     }
 
-    /// The pages of its fields exceed 4 MiB, which is allowed only from format version 7.
-    @Test(arguments: [(FormatVersion.sixth, "TOOLARGE"), (.seventh, "[1 3800]")])
-    func aLargeTransactionConvertsNoHash(version: FormatVersion, reply: String) throws {
-        let cluster = try start(isPaged: false, at: version)
+    /// The pages of its fields exceed 4 MiB.
+    @Test func aLargeTransactionGivesAHashPages() throws {
+        let cluster = try start(isPaged: false)
         defer { cluster.shutDown() }
         try cluster.expect(
             "MULTI, HINCRBY t n 1, \(Self.fill(3_800, bytes: 1_030)), EXEC, KV.TABLES",
-            "OK QUEUED QUEUED \(reply) [t]")
+            "OK QUEUED QUEUED [1 3800] [t]")
     }
 
     /// It rewrites 4.5 MB of hashes, which is more than its request may have.
@@ -210,8 +209,8 @@ import Testing
             "OK QUEUED QUEUED QUEUED [1 1 v] [t]")
     }
 
-    /// It takes too long with pages, and has too many records for a table.
-    @Test func aTransactionThatCannotSucceedConvertsNothing() throws {
+    /// It takes too long with pages, and its fields do not fit an inline hash.
+    @Test func aTransactionThatCannotSucceedChangesNothing() throws {
         let cluster = try start(isPaged: false)
         defer { cluster.shutDown() }
         try cluster.configure("program.time", "10ms")
@@ -221,9 +220,9 @@ import Testing
             "OK QUEUED QUEUED TOOLARGE [t] 1")
     }
 
-    @Test(arguments: [(FormatVersion.sixth, 6), (.seventh, 19)])
-    func aTransactionThatIsTooLargeFailsWhole(version: FormatVersion, fieldCount: Int) throws {
-        let cluster = try start(isPaged: true, at: version)
+    @Test func aTransactionThatIsTooLargeFailsWhole() throws {
+        let fieldCount = 19
+        let cluster = try start(isPaged: true)
         defer { cluster.shutDown() }
         try cluster.say(Self.fill(fieldCount, bytes: 900_000))
         try cluster.say("HSET t big \(String(repeating: "b", count: 900_000))")

@@ -13,10 +13,8 @@ import Testing
 @Suite struct UserShareScenarios {
     private static let password = "long-enough-password"
 
-    private func start(_ version: FormatVersion = .highest) throws -> SimulatedCluster {
-        var configuration = ClusterConfiguration()
-        configuration.controllerOptions.initialFormat = version
-        let cluster = try SimulatedCluster.start(configuration)
+    private func start() throws -> SimulatedCluster {
+        let cluster = try SimulatedCluster.start()
         try cluster.say("SET k 1, SELECT 1, SET k 1")
         return cluster
     }
@@ -62,14 +60,13 @@ import Testing
         #expect(replies == ["TRYAGAIN", "TRYAGAIN"] + Array(repeating: "OK", count: 16))
     }
 
-    @Test(arguments: [FormatVersion.sixth, .seventh])
-    func aTableRecordsItsCreatorFromVersion7(version: FormatVersion) throws {
-        let cluster = try start(version)
+    @Test func aTableRecordsItsCreator() throws {
+        let cluster = try start()
         defer { cluster.shutDown() }
         let shop = try logIn("shop", to: cluster)
         try cluster.say("KV.CREATE table, KV.PUT hash k v", on: shop)
         let created = try #require(cluster.core).tables.records.elements.filter { $0.creator != 0 }
-        #expect(created.map(\.name) == (version == .seventh ? ["table"] : []))
+        #expect(created.map(\.name) == ["table"])
     }
 
     @Test func loadedScriptsOutlastAnotherUsersFlood() throws {
@@ -84,14 +81,5 @@ import Testing
         cluster.routers[0].restart()
         try cluster.waitUntilSettled()
         try cluster.expect("\(exists), SCRIPT FLUSH, \(exists)", "[1 0 1] OK [0 0 0]")
-    }
-
-    @Test func errorsNameTheFormatVersionThatLiftsALimit() throws {
-        let cluster = try start(.sixth)
-        defer { cluster.shutDown() }
-        let listing = try cluster.pipeline(commands("MULTI, DBSIZE"), on: cluster.connect())[1]
-        for reply in [listing, try cluster.eval("while true do redis.call('ping') end")] {
-            #expect(reply.isError && "\(reply)".contains("format version 7"))
-        }
     }
 }

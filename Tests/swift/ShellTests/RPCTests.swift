@@ -153,7 +153,9 @@ private final class Silent: TCPConnectionDelegate {
         let range = FormatVersionRange(lowest: 1, highest: 2)
         for client in [
             Self.hello("node-1", formatVersions: range),
-            Self.hello("someone", role: .operatorTool, formatVersions: .first),
+            Self.hello(
+                "someone", role: .operatorTool,
+                formatVersions: FormatVersionRange(lowest: 1, highest: 1)),
         ] {
             let (accepted, dialled) = try meet(server, client)
             #expect(accepted.opened == 1 && dialled.opened == 1)

@@ -89,7 +89,7 @@ import WireProtocol
         }
     }
 
-    /// Bytes of the first release: no levels in the header, no version behind the addresses.
+    /// The hello of release 0.1 has no format versions. It must decode, so that its sender is refused by name.
     @Test func theFirstReleaseSaysNothingOfLevels() throws {
         var writer = ByteWriter()
         Frame.append(.hello, to: &writer) {
@@ -102,7 +102,7 @@ import WireProtocol
         }
         let hello = Hello(
             role: .node, cluster: 7, node: NodeID(1), expects: NodeID(2), name: "node-1",
-            formatVersions: .first)
+            formatVersions: FormatVersionRange(lowest: 1, highest: 1))
         #expect(try decode(writer.bytes) == hello)
     }
 
@@ -114,7 +114,7 @@ import WireProtocol
         }
     }
 
-    /// The first release reads the fields that it knows, and nothing behind them.
+    /// Optional fields come last, because a reader ignores what follows the fields that it knows.
     @Test func whatControllersSayOfLevelsStandsBehindTheRest() throws {
         func encoded(_ role: ControllerRole) -> Bytes {
             var writer = ByteWriter()
@@ -128,7 +128,7 @@ import WireProtocol
         var role = ControllerRole(
             isActive: true, activeController: "controller-1", address: "10.0.0.1:7300")
         #expect(encoded(role) == writer.bytes)
-        role.formatVersions = .init(term: Term(7), finalized: .second)
+        role.formatVersions = .init(term: Term(7), finalized: .lowest)
         #expect(encoded(role).starts(with: writer.bytes))
         let decoded = try ByteReader.decode(encoded(role)) { (reader) throws(DatabaseError) in
             try ControllerRole(from: &reader)
@@ -209,25 +209,6 @@ import WireProtocol
                 #expect(throws: DatabaseError.self) { try decode(Bytes(writer.bytes[..<count])) }
             }
         }
-    }
-
-    /// The first release ends the connection over a message that it does not know.
-    @Test func olderNodesGetHeartbeatsThatTheyKnow() {
-        func encoded(heard: UInt64?, isBrief: Bool = false, for formatVersion: FormatVersion)
-            -> Bytes
-        {
-            let message = Message.heartbeat(
-                term: Term(3), commit: LogIndex(4), sentAt: Instant(nanoseconds: 9), round: 2,
-                heard: heard, isBrief: isBrief)
-            var writer = ByteWriter()
-            PeerMessage(group: GroupID(1), from: ReplicaID(2), to: ReplicaID(3), message: message)
-                .encode(into: &writer, for: formatVersion)
-            return writer.take()
-        }
-        let (plain, stamped) = (encoded(heard: nil, for: .fourth), encoded(heard: 7, for: .fourth))
-        #expect(encoded(heard: 7, isBrief: true, for: .third) == plain && stamped != plain)
-        #expect(encoded(heard: 7, isBrief: true, for: .fourth) == stamped)
-        #expect(encoded(heard: 7, isBrief: true, for: .fifth) != stamped)
     }
 
     /// Random bytes never trap a decoder.

@@ -1,3 +1,5 @@
+import KVBase
+
 /// Generates commands, each with its sequential model. To add a data type, write one and list it in `Target.command`.
 protocol DataType {
     /// Nil if the drawn command does not apply to the target.
@@ -9,7 +11,7 @@ struct Target {
     let mix: Mix
     let family: Family
     let key: Key
-    let formatVersion: Int
+    let formatVersion: FormatVersion
     var isInTransaction = false
 
     /// Whether `RENAME` and `MSETNX` can be used. They make the leader evaluate a transaction, which excludes tables.

@@ -1,13 +1,14 @@
-/// Hash commands on single fields of a table, or of an inline hash that may become one. A cell is one field.
+/// Hash commands on single fields of a table, or of a hash that may get pages. A cell is one field.
 enum Fields: DataType {
-    /// The field that makes a hash outgrow the inline form. It is not modelled.
+    /// The field that gives a hash pages. It is not modelled. In a split `_keys` the hash stays inline, far below
+    /// the limit at which writes are refused.
     static let padding = "padding"
 
     static func draw(_ target: Target) -> Command? {
         let (mix, key, family) = (target.mix, target.key, target.family)
         if mix.oneIn(3) { return get(key) }
         if family.mayGrow, key.mayBeInline, !target.isInTransaction, mix.oneIn(30) {
-            let value = String(repeating: "x", count: mix.any([33, 70]) << 10)
+            let value = String(repeating: "x", count: 33 << 10)
             return .write(["HSET", key.words[0], padding, value], key) { .flag($1 == .integer(1)) }
         }
         func several(_ name: String, _ combination: Command.Combination, _ part: (Key) -> Command)
@@ -18,7 +19,6 @@ enum Fields: DataType {
                 [name, key.words[0]] + parts.flatMap { $0.words.dropFirst(2) }, parts, combination,
                 isAtomic: target.isInTransaction || family.staysInline)
         }
-        let hasUpdates = family.hasLeader && target.formatVersion >= 2
         let level = family.table?.level ?? .linearizable
         return mix.command([
             "HEXISTS": { Keys.exists(key) },
@@ -27,8 +27,8 @@ enum Fields: DataType {
             "HMSET": { several("HMSET", .ok) { set($0, mix.value()).with(\.level, level) } },
             "HDEL": { several("HDEL", .sum) { delete($0, isExact: family.hasLeader) } },
             "HSETNX": { family.hasLeader ? create(key, mix.value()) : nil },
-            "HINCRBY": { hasUpdates ? Strings.increment(key, by: mix.number(1...999)) : nil },
-            "field TTLs": { hasUpdates ? drawExpiry(key, mix) : nil },
+            "HINCRBY": { family.hasLeader ? Strings.increment(key, by: mix.number(1...999)) : nil },
+            "field TTLs": { family.hasLeader ? drawExpiry(key, mix) : nil },
         ])
     }
 

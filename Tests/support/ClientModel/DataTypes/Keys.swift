@@ -5,8 +5,7 @@ enum Keys: DataType {
         func several(_ name: String, _ part: (Key) -> Command) -> Command {
             let keys = target.someKeys()
             return .combining(
-                [name] + keys.map(\.name), keys.map(part), .sum,
-                isAtomic: target.isInTransaction || target.formatVersion >= 6)
+                [name] + keys.map(\.name), keys.map(part), .sum, isAtomic: true)
         }
         return mix.command([
             "DEL": { several("DEL", delete) },

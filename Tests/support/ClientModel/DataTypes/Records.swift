@@ -1,3 +1,5 @@
+import KVBase
+
 /// `KV.GET`, `KV.PUT` and `KV.DEL` on the cells of `Fields`: sequencers, compare-and-set and consistency levels.
 enum Records: DataType {
     static func draw(_ target: Target) -> Command? {
@@ -28,11 +30,11 @@ enum Records: DataType {
         guard family.table != nil || family.mayGrow && family.remainingCommands < 200 else {
             return target.isInTransaction ? delete : nil
         }
-        // The format versions below these may refuse the transaction.
-        let isOnHash = target.isInTransaction && key.mayBeInline
-        if isOnHash, target.formatVersion == 7 { return delete }
-        let hasConditions = !target.isInTransaction || target.formatVersion >= (isOnHash ? 8 : 6)
-        let hasAcks = family.hasLeader && target.formatVersion >= 4 && !target.isInTransaction
+        // The transaction may be refused, because of a condition or because the hash cannot get pages.
+        if target.isInTransaction, key.mayBeInline, target.formatVersion < .recordsInHashes {
+            return delete
+        }
+        let hasAcks = family.hasLeader && !target.isInTransaction
         let version = family.hasLeader ? family.versions[key.slot] : nil
         return mix.command([
             "KV.PUT": { put(key, mix.value()).with(\.level, family.table?.level ?? .linearizable) },
@@ -42,7 +44,7 @@ enum Records: DataType {
                 return hasAcks ? put(key, mix.value(), acks: level) : nil
             },
             "IF": {
-                guard family.hasLeader, hasConditions else { return nil }
+                guard family.hasLeader else { return nil }
                 if version != nil, mix.oneIn(4) { return conditional(delete, on: version) }
                 return conditional(put(key, mix.value()), on: mix.oneIn(4) ? nil : version)
             },

@@ -3,7 +3,6 @@ enum Strings: DataType {
     static func draw(_ target: Target) -> Command? {
         let (mix, key) = (target.mix, target.key)
         if mix.oneIn(3) { return get(key) }
-        let isAtomic = target.isInTransaction || target.formatVersion >= 6
         return mix.command([
             "SET": { set(key, mix.value()) },
             "SET PX": { set(key, mix.value(), .milliseconds(mix.lifetime())) },
@@ -13,8 +12,8 @@ enum Strings: DataType {
             "GETDEL": { replace(key, with: nil) },
             "INCRBY": { increment(key, by: mix.number(1...999)) },
             "APPEND": { append(key, "\(mix.number(1...9))") },
-            "MGET": { get(target.someKeys(), isAtomic: isAtomic) },
-            "MSET": { set(target.someKeys().map { ($0, mix.value()) }, isAtomic: isAtomic) },
+            "MGET": { get(target.someKeys(), isAtomic: true) },
+            "MSET": { set(target.someKeys().map { ($0, mix.value()) }, isAtomic: true) },
             "MSETNX": {
                 target.allowsBarriers ? create(target.someKeys().map { ($0, mix.value()) }) : nil
             },

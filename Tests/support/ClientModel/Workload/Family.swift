@@ -12,11 +12,11 @@ struct Table {
 
 extension Table {
     /// The first table always has a leader and can be split at any key.
-    init(number: Int, formatVersion: Int, _ mix: Mix) {
+    init(number: Int, _ mix: Mix) {
         name = "t\(number)"
         options = ["ENGINE", mix.any(["LSM", "BTREE"])]
         if number > 0, mix.oneIn(3) { options += ["PARTITION", "HASH", "VRANGES", "4"] }
-        if number > 0, formatVersion >= 5, !mix.oneIn(3) {
+        if number > 0, !mix.oneIn(3) {
             let kinds: [(Guarantee, [String])] = [
                 (.quorum, []), (.quorum, []), (.sloppy, ["SLOPPY"]),
                 (.siblings, ["CONFLICTS", "KEEP"]), (.weak, ["WEAK", "WRITE", "1", "READ", "1"]),
@@ -26,7 +26,7 @@ extension Table {
             // A put goes to one owner first.
             if guarantee == .siblings { level = .needsEveryReplica }
             options += ["CONSISTENCY", "QUORUM"] + kind.1
-        } else if formatVersion >= 4, mix.oneIn(4) {
+        } else if mix.oneIn(4) {
             level = .acksLeader
             options += ["ACKS", "LEADER"]
         }
@@ -110,7 +110,7 @@ final class Family {
         default: false
         }
     }
-    /// Whether commands on several of its fields are atomic.
+    /// Whether it has neither records of a table nor a hash that may get pages.
     var staysInline: Bool { table == nil && !mayGrow }
     var hasLeader: Bool { table?.hasLeader ?? true }
 }

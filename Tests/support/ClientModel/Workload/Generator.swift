@@ -11,14 +11,14 @@ final class Generator {
         case ingest(Table, acks: String?)
     }
 
-    /// Each becomes a table.
+    /// Each gets a large field, and many commands.
     private static let growingHashesMax = 4
     /// The cost of checking a family can double with each.
     private static let uncertainWritesMax = 3
 
     let tables: [Table]
     let features: Features
-    var formatVersion: Int
+    var formatVersion: FormatVersion
     private(set) var families: [Family] = []
     private let mix: Mix
     private let history: History
@@ -27,24 +27,21 @@ final class Generator {
     /// By `Key.container`.
     private var keys: [String: [Key]] = [:]
 
-    init(formatVersion: Int, _ features: Features, _ mix: Mix, _ history: History) {
+    init(formatVersion: FormatVersion, _ features: Features, _ mix: Mix, _ history: History) {
         self.features = features
         (self.formatVersion, self.mix, self.history) = (formatVersion, mix, history)
-        tables = (0..<mix.number(1...3)).map {
-            Table(number: $0, formatVersion: formatVersion, mix)
-        }
+        tables = (0..<mix.number(1...3)).map { Table(number: $0, mix) }
         active = (0..<mix.any([1, 2, 4, 8])).map { _ in addFamily() }
     }
 
     func pattern() -> Pattern {
         switch mix.number(0...2) {
-        case 0 where formatVersion >= 2:
+        case 0:
             let layouts = [Family.Layout.keys] + tables.filter(\.hasLeader).map { .records($0) }
             return .hotCounter(addFamily(drawProgramLayout() ?? mix.any(layouts)).keys[0])
         case 1:
             let table = mix.any(tables)
-            let hasAcks = table.hasLeader && formatVersion >= 4
-            return .ingest(table, acks: hasAcks ? mix.any([nil, "leader", "all"]) : nil)
+            return .ingest(table, acks: table.hasLeader ? mix.any([nil, "leader", "all"]) : nil)
         default: return .mixed
         }
     }
@@ -82,7 +79,7 @@ final class Generator {
                 key = mix.any(family.keys)
             }
             let isTransaction = mix.oneIn(3) && mix.choose(["MULTI": true, "no MULTI": false])
-            if isTransaction, family.hasLeader, formatVersion >= 2 {
+            if isTransaction, family.hasLeader {
                 commands += transaction(in: family, for: client)
             } else if key.database == Features.shardedDatabase, mix.oneIn(8) {
                 commands.append(acrossSlots(family))
@@ -214,21 +211,21 @@ final class Generator {
         history.uncertainWrites(in: family.number) >= Self.uncertainWritesMax
     }
 
-    /// Nil for half of the families, or for all if the seed or the format version has no programs.
+    /// Nil for half of the families, or for all if the seed has no programs.
     private func drawProgramLayout() -> Family.Layout? {
-        guard features.hasPrograms, formatVersion >= 6, mix.oneIn(2) else { return nil }
+        guard features.hasPrograms, mix.oneIn(2) else { return nil }
         return .programs(database: mix.any(features.databases))
     }
 
     private func addFamily() -> Family {
-        if features.mixesTablesAndHashes, formatVersion >= 6, growingHashes < Self.growingHashesMax,
+        if features.mixesTablesAndHashes, growingHashes < Self.growingHashesMax,
             tables[0].level == .linearizable, mix.oneIn(4)
         {
             return addFamily(.fieldsAndRecord(table: tables[0].name))
         }
         if let layout = drawProgramLayout() { return addFamily(layout) }
         var layout = Family.Layout.records(mix.choose(tables) { $0.name })
-        if formatVersion >= 2, !mix.oneIn(4) {
+        if !mix.oneIn(4) {
             let mayGrow = growingHashes < Self.growingHashesMax && mix.oneIn(4)
             layout = mix.choose([
                 "tables": layout, "Redis keys": .keys, "inline fields": .fields(mayGrow: mayGrow),

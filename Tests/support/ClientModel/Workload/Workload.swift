@@ -2,13 +2,13 @@ import KVBase
 
 public struct WorkloadOptions: Sendable {
     public var clients: Int
-    /// What the cluster has when the workload starts. Commands and tables that need more are not used.
-    public var formatVersion: Int
+    /// What the cluster has when the workload starts. Commands that need more are not used.
+    public var formatVersion: FormatVersion
     /// Whether other clients run long programs in the same shards. A leader keeps the commands that wait behind those
     /// alive beyond `request.deadline`.
     public var waitsForLongPrograms = false
 
-    public init(clients: Int = 4, formatVersion: Int = Int(FormatVersion.highest.rawValue)) {
+    public init(clients: Int = 4, formatVersion: FormatVersion = .highest) {
         precondition((1...Client.countMax).contains(clients))
         (self.clients, self.formatVersion) = (clients, formatVersion)
     }
@@ -66,7 +66,7 @@ public final class Workload {
         let mix = Mix(seed: seed)
         (self.host, self.mix) = (host, mix)
         timeout = .seconds(options.waitsForLongPrograms ? 30 : 8)
-        let features = Features(seed: seed, formatVersion: options.formatVersion)
+        let features = Features(seed: seed)
         generator = Generator(formatVersion: options.formatVersion, features, mix, history)
         clients = (0..<options.clients).map { Client($0, host, mix) }
         pacer = Pacer(clients: options.clients, mix)
@@ -89,7 +89,7 @@ public final class Workload {
     }
 
     /// The version that all daemons have reached.
-    public var formatVersion: Int {
+    public var formatVersion: FormatVersion {
         get { generator.formatVersion }
         set { generator.formatVersion = newValue }
     }
@@ -100,12 +100,12 @@ public final class Workload {
             Features.tableName)
     }
 
-    /// Whether the tables exist.
     /// Call before a node's clocks stand still for `duration`.
     public func allowForStoppedClocks(_ duration: Nanoseconds) {
         history.stoppedTime = history.stoppedTime + duration
     }
 
+    /// Whether the tables exist.
     public var isReady: Bool { missingTables == 0 }
     public var isIdle: Bool { queue.isEmpty && !clients.contains(where: \.isBusy) }
     /// A client with fewer than five successful commands since `resetProgress`.
@@ -143,7 +143,7 @@ public final class Workload {
         }
         let family = generator.families.randomElement(using: &random)
         guard let key = family?.keys.randomElement(using: &random) else { return nil }
-        guard let table = key.table, family?.staysInline == false else {
+        guard let table = key.table, !key.mayBeInline else {
             return (Features.tableName(ofDatabase: key.database), key.words[0])
         }
         return (table, key.name)

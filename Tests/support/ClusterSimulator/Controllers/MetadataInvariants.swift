@@ -12,6 +12,8 @@ import ShardCore
 public final class MetadataInvariants {
     /// Every committed version of every operation's record, in commit order.
     public private(set) var operationSteps: [OperationRecord] = []
+    /// Every replica that an active controller has found to differ from the majority of its group.
+    private(set) var outvotedReplicas: Set<ReplicaID> = []
     /// Sees every step of every active controller.
     var stepObserver: ((ControllerEvent, [ControllerEffect]) -> Void)?
 
@@ -81,7 +83,10 @@ public final class MetadataInvariants {
         _ server: ControllerServer, _ event: ControllerEvent, _ effects: [ControllerEffect]
     ) {
         stepObserver?(event, effects)
-        if case .stored = event, let core = server.core.controller { checkStoredState(of: core) }
+        if case .stored = event, let core = server.core.controller {
+            checkStoredState(of: core)
+            outvotedReplicas.formUnion(core.verdicts.outvoted.elements.map(\.replica))
+        }
         for case .active(let term) in effects { didBecomeActive(server, in: term) }
         for case .store(let transaction, _) in effects {
             guard let core = server.core.controller, core.isActive else { continue }

@@ -7,6 +7,7 @@ import MetadataCore
 import MetadataStore
 import ReplicatedLog
 import ReplicationCore
+import ShardCore
 import SimulatedHosts
 import SystemdSupport
 import Trust
@@ -145,6 +146,11 @@ public final class SimulatedController {
     /// any command, map update or response that follows from it has left.
     public func crashBeforeActing(on isKillPoint: @escaping (OperationRecord) -> Bool) {
         self.isKillPoint = isKillPoint
+    }
+
+    /// Begins to convert an inline hash to a table, as a router of release 0.5 asks for. Nobody gets the response.
+    public func convertHash(named name: String) {
+        process.perform { server?.core.step(.tableRequest(RequestID(.max), .grow(name: name))) }
     }
 
     private func makeSettings(_ environment: DaemonEnvironment) throws -> ControllerServerSettings {

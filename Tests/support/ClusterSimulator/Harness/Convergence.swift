@@ -10,8 +10,6 @@ import SimulatedHosts
 
 /// Each property describes the first unmet condition, or is nil.
 struct Convergence {
-    /// As docs/internals/quorum-tables.md promises.
-    static let antiEntropyTakeOver = Nanoseconds.seconds(300)
     private static let noController = "no controller is active"
 
     private let cluster: SimulatedCluster
@@ -80,24 +78,6 @@ struct Convergence {
                 + (core.repairWait?.reason ?? "repair gives no reason")
         }
         return nil
-    }
-
-    /// Before format version 6, a shard's first live owner fills its successor even if that replica has stopped.
-    /// Another owner takes over only after `antiEntropyTakeOver`.
-    var awaitsAntiEntropyTakeOver: Bool {
-        guard let core = cluster.core, core.formatVersion < .sixth else { return false }
-        return core.owners.records.elements.contains { shard in
-            guard shard.placement.joiningOwner != nil, let group = core.groups[shard.group] else {
-                return false
-            }
-            for owner in shard.placement.owners {
-                guard let placement = group.record.placements.first(where: { $0.replica == owner }),
-                    let server = cluster.node(placement.node)?.server
-                else { continue }
-                return server.replicas[shard.group].map { $0.id != owner || $0.isFailed } ?? true
-            }
-            return false
-        }
     }
 
     /// The target of an unfinished replacement is none. One that lost a sloppy table's hints remains one for five minutes.

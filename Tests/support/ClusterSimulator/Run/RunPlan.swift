@@ -65,22 +65,19 @@ struct RunPlan {
             // Only then can a recovery point lie between the effects of a program.
             cluster.avoidsLargeCommits = seed.isMultiple(of: 2)
             cluster.controllerOptions.initialFormat = .highest
-            cluster.routerSettings["hashes.convert"] = nil
         }
         if handsOver {
             (cluster.nodes, cluster.spares) = (3, cluster.nodes + cluster.spares - 3)
             cluster.disksPerNode = 1
-            if seed % 4 != 0 { cluster.controllerOptions.initialFormat = .highest }
         }
         if isFaulty { cluster.controllerOptions.initialFormat = .highest }
         self.cluster = cluster
         environment = Environment(
             isFaultFree: isFaultFree, allowsClockJumps: !revives && !restores && !isFaulty, &random)
-        let isCurrent = cluster.controllerOptions.initialFormat == .highest
-        upgrades = !isCurrent && (random.chance(2, in: 3) || revives)
+        upgrades = cluster.controllerOptions.initialFormat < .highest && random.chance(2, in: 3)
         if isFaultFree || restores {
             ending = .finalReads
-        } else if revives || (random.chance(1, in: 4) && (isCurrent || upgrades)) {
+        } else if revives || random.chance(1, in: 4) {
             ending = .majorityLoss
         } else {
             let hasTightDisks = random.chance(1, in: 4)
@@ -100,7 +97,6 @@ struct RunPlan {
         cluster.hasHandovers = true
         cluster.nodeSettings["read.threads"] = random.pick(["1", "4"])
         cluster.nodeSettings["copy.rate"] = random.pick([nil, nil, "4KiB", "64KiB"])
-        if seed % 5 == 0 { cluster.routerSettings["hashes.convert"] = "true" }
         cluster.controllerSettings = [
             "groups.initial": random.pick(["2", "2", "2", "3"]), "ill.after": "10s",
         ]
@@ -114,12 +110,7 @@ struct RunPlan {
         ]
         cluster.controllerOptions.shortDelays = true
         cluster.controllerOptions.smallLimits = random.coin()
-        if random.chance(1, in: 3) {
-            // Half of these have the format version of the latest release, from which users upgrade.
-            let released = FormatVersion.allCases.filter { $0 < .highest }
-            let index = Int(random.below(UInt64(2 * released.count - 2)))
-            cluster.controllerOptions.initialFormat = released[min(index, released.count - 1)]
-        }
+        if random.chance(1, in: 4) { cluster.controllerOptions.initialFormat = .lowest }
         return cluster
     }
 }

@@ -46,8 +46,8 @@ public final class SeededRun {
         self.plan = plan
         self.cluster = cluster
         random = cluster.world.random.fork()
-        let format = Int(plan.cluster.controllerOptions.initialFormat.rawValue)
-        var workload = WorkloadOptions(clients: plan.clients, formatVersion: format)
+        var workload = WorkloadOptions(
+            clients: plan.clients, formatVersion: plan.cluster.controllerOptions.initialFormat)
         // Under small limits, the scripts of the backup's journals hold their shards for seconds.
         workload.waitsForLongPrograms = options.restores
         clients = SimulatedClients(
@@ -158,9 +158,7 @@ public final class SeededRun {
     }
 
     private func startPublishing() throws {
-        let isPlanned =
-            plan.isFaultFree && options.kinds.allSatisfy(\.isWork)
-            && plan.cluster.controllerOptions.initialFormat >= .hubHandovers
+        let isPlanned = plan.isFaultFree && options.kinds.allSatisfy(\.isWork)
         let clients = PubSubClients(cluster, usesPrograms: false, pause: .milliseconds(20))
         pubSub = clients
         if isPlanned { try cluster.wait("the subscriptions") { clients.areAllSubscribed } }
@@ -265,25 +263,15 @@ public final class SeededRun {
             return convergence.unfinishedWork ?? convergence.pendingCleanup
                 ?? convergence.misplacement
         }
-        if plan.upgrades { workload.formatVersion = Int(FormatVersion.highest.rawValue) }
+        if plan.upgrades { workload.formatVersion = .highest }
     }
 
     /// Under light load, until every client has been served and `problem` is nil.
     private func waitForService(and problem: () -> String?) throws {
         workload.pace = .slow
         workload.resetProgress()
-        let convergence = Convergence(cluster)
-        let deadline = cluster.world.now + SimulatedCluster.settleTimeout
-        var isExtended = false
-        try cluster.waitUntilResolved(
-            timeout: SimulatedCluster.settleTimeout + Convergence.antiEntropyTakeOver
-        ) {
-            let text = problem() ?? workload.unservedClient.map { "client \($0) is not served" }
-            if let text, !isExtended, cluster.world.now >= deadline {
-                if !convergence.awaitsAntiEntropyTakeOver { try cluster.fail(.progress, text) }
-                isExtended = true
-            }
-            return text
+        try cluster.waitUntilResolved(timeout: SimulatedCluster.settleTimeout) {
+            problem() ?? workload.unservedClient.map { "client \($0) is not served" }
         }
     }
 

@@ -102,7 +102,7 @@ final class SilentDamage {
     func releaseOutvoted(_ operators: Operators) {
         guard wasInjected, operators.isIdle,
             let kept = cluster.core?.pendingDeletions.retired.elements.first(where: {
-                $0.isKeptWhole && $0.reason.contains("differs from the majority")
+                $0.isKeptWhole && cluster.metadataInvariants.outvotedReplicas.contains($0.replica)
             })
         else { return }
         operators.send(API.ReleaseGroup(group: kept.group.rawValue))

@@ -10,7 +10,7 @@ import SimulatedHosts
 public enum Trial: String, Sendable, CaseIterable {
     /// Operators' requests cause no client errors.
     case plannedWork
-    /// Nor does a frozen leader, from format version 2 on.
+    /// Nor does a frozen leader.
     case frozenLeader
     /// A node that only the controllers cannot reach keeps its replicas, while leaders change.
     case hiddenNode
@@ -54,9 +54,7 @@ final class Trials {
         case .plannedWork:
             workload.pace = .busy
             try operators.keepWorking(Disturbance.work, for: .seconds(6), &random)
-        case .frozenLeader:
-            guard core.formatVersion >= .second else { return false }
-            return try freezeLeader()
+        case .frozenLeader: return try freezeLeader()
         case .hiddenNode: return try hideFollower(among: hosts, for: outage)
         case .manyLost: try expectNoRepair(of: many) { try freeze(many, for: outage) }
         case .manySlow:

@@ -6,7 +6,7 @@ import RPC
 import ShardCore
 import WireProtocol
 
-/// Speaks format version 1, at which nodes copy shards through the log.
+/// Keeps the cluster at the lowest format version.
 final class ScriptedController: RPCConnectionDelegate {
     private static let clusterID: UInt64 = 0x1234
     private static let term = Term(1)
@@ -25,14 +25,16 @@ final class ScriptedController: RPCConnectionDelegate {
     private var server: RPCServer?
     private var links: [NodeID: RPCConnection] = [:]
     private var watchers: [(connection: RPCConnection, scope: MapScope)] = []
-    private var map = MapUpdate(isFull: true, from: .none, to: Revision(1), changes: [])
+    /// The upper half of a revision is the controller's term.
+    private var map = MapUpdate(
+        isFull: true, from: .none, to: Revision(term.rawValue << 32 | 1), changes: [])
     private var lastCommand: UInt64 = 0
 
     init(loop: EventLoop, address: SocketAddress) throws {
         transport = RPCTransport(loop: loop)
         let hello = Hello(
-            role: .controller, cluster: Self.clusterID, name: "controller-1", formatVersions: .first
-        )
+            role: .controller, cluster: Self.clusterID, name: "controller-1",
+            formatVersions: .supported(from: .lowest))
         server = try RPCServer(
             transport: transport, address: address, hello: { hello },
             accept: { [unowned self] _ in self })
@@ -60,7 +62,12 @@ final class ScriptedController: RPCConnectionDelegate {
         }
     }
 
-    func connectionDidOpen(_ connection: RPCConnection) {}
+    func connectionDidOpen(_ connection: RPCConnection) {
+        let role = ControllerRole(
+            isActive: true, activeController: "controller-1", address: "",
+            formatVersions: .init(term: Self.term, finalized: .lowest))
+        connection.send(.controllerRole, role.encode)
+    }
 
     func connection(
         _ connection: RPCConnection, didReceive kind: FrameKind, body: UnsafeRawBufferPointer

@@ -22,7 +22,7 @@ final class NodeMonitor: NodeObserver {
     private var seen: [ReplicaID: (term: Term, commit: LogIndex, isLeader: Bool)] = [:]
     private var unanswered: [Request: Waiter] = [:]
     private var stranded: Set<ReplicaID> = []
-    private var formatVersion = FormatVersion.first
+    private var formatVersion = FormatVersion.lowest
 
     init(_ node: SimulatedNode, invariants: ReplicaInvariants, recorder: Recorder) {
         self.node = node

@@ -59,8 +59,8 @@ public final class ReplicaInvariants {
 
     /// A node that writes a format may send it to any other, whose disks must be marked by then.
     func checkFormatVersions() {
-        let written = nodes.map(\.formatVersions.finalized).max() ?? .first
-        for node in nodes where node.id != .none && node.formatVersions.mark ?? .first < written {
+        let written = nodes.map(\.formatVersions.finalized).max() ?? .lowest
+        for node in nodes where node.id != .none && node.formatVersions.mark ?? .lowest < written {
             recorder.fail(
                 .metadata,
                 "\(node.process.name) may receive format \(written), but its disks are not marked")

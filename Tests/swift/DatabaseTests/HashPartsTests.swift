@@ -1,4 +1,4 @@
-// What release 0.3 accepted on a large hash of database 0, which it had converted to a table.
+// Commands on a hash of database 0 that is larger than a frame.
 
 import AdminAPI
 import ClusterSimulator
@@ -8,23 +8,23 @@ import ShardCore
 import SimulatedHosts
 import Testing
 
-/// Tests with `converts` run on a table too, which is the reference.
-@Suite struct HashCompatibilityTests {
+/// Tests with `isTable` run on a table too, which is the reference.
+@Suite struct HashPartsTests {
     private static let names = (100..<160).map { "f\($0)" }
     private static let value = String(repeating: "v", count: 200_000)
     private static let pairs = names.flatMap { [$0, $0 + value] }
 
     /// The hash `h:1` has 12 MB, which is more than one frame holds.
-    private func start(converts: Bool = false) throws -> SimulatedCluster {
-        let cluster = try SimulatedCluster.start(
-            ClusterConfiguration(routerSettings: ["hashes.convert": "\(converts)"]))
+    private func start(isTable: Bool = false) throws -> SimulatedCluster {
+        let cluster = try SimulatedCluster.start()
+        if isTable { try cluster.expect("KV.CREATE h:1", "OK") }
         let replies = try cluster.pipeline([["HSET", "h:1"] + Self.pairs], on: cluster.connect())
         #expect(replies == [.integer(60)])
         return cluster
     }
 
-    @Test(arguments: [false, true]) func commandsWithFieldsRunInParts(converts: Bool) throws {
-        let cluster = try start(converts: converts)
+    @Test(arguments: [false, true]) func commandsWithFieldsRunInParts(isTable: Bool) throws {
+        let cluster = try start(isTable: isTable)
         defer { cluster.shutDown() }
         func run(_ head: String) throws -> [String] {
             let command = commands(head)[0] + ["FIELDS", "61", "none"] + Self.names
@@ -43,8 +43,8 @@ import Testing
         try cluster.expect("HLEN h:1", "0")
     }
 
-    @Test(arguments: [false, true]) func largeSamplesRunInParts(converts: Bool) throws {
-        let cluster = try start(converts: converts)
+    @Test(arguments: [false, true]) func largeSamplesRunInParts(isTable: Bool) throws {
+        let cluster = try start(isTable: isTable)
         defer { cluster.shutDown() }
         for (count, expected) in [(50, 50), (900, 60), (-70, 70)] {
             let reply = try cluster.redis("HRANDFIELD", "h:1", "\(count)", "WITHVALUES")
@@ -107,23 +107,10 @@ import Testing
             "[] 1048576 1 OK 1048576 TOOLARGE")
     }
 
-    @Test(arguments: [false, true]) func tableCommandsAcceptTheHash(converts: Bool) throws {
-        let cluster = try start(converts: converts)
-        defer { cluster.shutDown() }
-        let description = try cluster.say("KV.DESCRIBE h:1")
-        #expect(description.hasPrefix("[name h:1 id ") && description.contains(" shards 1 "))
-        #expect(description.hasSuffix("stored-in _keys]") == !converts)
-        try cluster.expect(
-            """
-            KV.CREATE h:1, KV.CREATE h:1 IFMISSING, HLEN h:1, KV.DROP h:1, EXISTS h:1, \
-            KV.DROP h:1, KV.DESCRIBE h:1
-            """, "ERR OK 60 OK 0 ERR ERR")
-    }
-
-    @Test func tableCommandsRefuseKeysThatWereNeverTables() throws {
+    @Test func tableCommandsRefuseKeys() throws {
         let cluster = try start()
         defer { cluster.shutDown() }
-        try cluster.say("EXPIRE h:1 999, HSET small:1 f v, SET string v")
+        try cluster.say("HSET small:1 f v, SET string v")
         try cluster.fillList("list")
         for key in ["h:1", "small:1", "string", "list"] {
             try cluster.expect(

@@ -1,4 +1,4 @@
-// Splits, merges and logged moves of a RANGE table under load, driven command by command.
+// Splits, merges and moves of a RANGE table under load, driven command by command.
 
 import ClusterSimulator
 import KVBase
@@ -6,7 +6,7 @@ import ShardCore
 import SimulatedHosts
 import Testing
 
-@Suite struct LoggedMoveTests {
+@Suite struct RangeMoveTests {
     typealias Variant = ShardScript.Variant
 
     private static let variants = [
@@ -46,6 +46,7 @@ import Testing
         let (script, load) = try start(variant)
         try script.switchOwner(to: 2, epoch: 2)
         try load.waitForProgress(50)
+        if !variant.isSlow { try script.waitForCopy(epoch: 2) }
         try #require(script.isCopying(2) == variant.isSlow)
         try script.switchOwner(to: 1, epoch: 3)
         try script.finish(1, epoch: 3)
@@ -102,7 +103,7 @@ import Testing
     func aHeldCopyStandsStill(variant: Variant) throws {
         let (script, load) = try start(variant)
         try script.switchOwner(to: 2, epoch: 2)
-        // Without the holds, even the slow copy would advance by two chunks.
+        // Without the holds, even the slow copy would advance by more than 512 KiB.
         var copied: [UInt64] = []
         for _ in 0..<5 {
             try script.holdCopy(2)
@@ -110,7 +111,7 @@ import Testing
             try script.cluster.run(for: .seconds(1))
             copied.append(try #require(script.copy(epoch: 2)).bytes)
         }
-        // A chunk that was requested before the first hold may still arrive.
+        // A slice that was proposed before the first hold may still arrive.
         #expect(copied[4] <= copied[0] + 256 << 10)
         #expect(script.isCopying(2))
         try script.waitForCopy(epoch: 2)
