@@ -48,6 +48,7 @@ public struct Controller: Sendable {
             durable, standby: standby, settings: settings, clusterCandidate: clusterCandidate,
             now: now)
         let ignored = records.adopt(durable.settings)
+        records.rules.verification.verdicts.restore(durable, now: now)
         outbox = Outbox(durable, revision: snapshot.revision)
         activation = Activation(
             durable, lease: lease, newCluster: newCluster, ignoredSettings: ignored)
@@ -203,6 +204,8 @@ public struct Controller: Sendable {
         for operation in records.operations.open {
             OperationRunner.advance(operation.record.id, &records, &outbox)
         }
+        let copies = records.rules.verification.verdicts.takeChanges()
+        if !copies.isEmpty { outbox.store(MetadataTransaction(changes: copies), then: .nothing) }
         UploadScheduler.assignUploads(&records, &outbox)
         DeletionSweeper.sweepRetired(&records, &outbox)
         DeletionSweeper.releaseFormerShards(&records, &outbox)

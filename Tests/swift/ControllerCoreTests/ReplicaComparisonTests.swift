@@ -139,6 +139,21 @@ private struct Comparison {
         #expect(simulation.violations == [])
     }
 
+    @Test func aCopyStaysUnconfirmedThroughAFailoverUntilAVerification() throws {
+        let simulation = ShardOperationTests.cluster(seed: 3, ShardOperationTests.options(spares: 2))
+        let copy = try #require(Self.placements(simulation).first?.replica)
+        simulation.controller?.records.record(.unconfirmed(copy), in: GroupID(1))
+        simulation.run(for: .seconds(1))
+        simulation.crashController()
+        simulation.run(for: .seconds(4))
+        #expect(simulation.controller?.records.verdicts.isUnconfirmed(copy) == true)
+
+        simulation.operate(1, .configure(name: "verify.period", value: "20s"))
+        simulation.run(for: .seconds(30))
+        #expect(simulation.controller?.records.verdicts.isUnconfirmed(copy) == false)
+        #expect(simulation.store.durable.copies.isEmpty)
+    }
+
     @Test(arguments: [false, true])
     func aPeriodicVerificationHasAnOutvotedReplicaReplacedAndKept(failsOver: Bool) throws {
         let (simulation, before) = try cluster(damaging: 0)

@@ -92,6 +92,29 @@ import WireProtocol
         #expect(wasPaused && memory.claimedBytes == 0)
     }
 
+    @Test func noRequestIsExecutedWhileThePostponedOnesDoNotFit() throws {
+        let (data, memory) = (try StoreFixture(), NodeMemory(claimBytesMax: 1 << 20))
+        let put = data.bytes(.put, "a", Bytes(repeating: 0, count: 1 << 20))
+        var isBacklogged: [Bool] = []
+        _ = try frames { session in
+            for count in [4, 6, 0] {
+                while session.postponed.count < count { session.postponed.prepend(put, .noOne) }
+                while session.postponed.count > count { session.postponed.removeFirst() }
+                session.limitPostponed(within: memory)
+                isBacklogged.append(session.isBacklogged)
+            }
+        }
+        #expect(isBacklogged == [false, true, false] && memory.claimedBytes == 0)
+    }
+
+    @Test func slowPeersShareOneLimitAndCutOffNoOther() {
+        let (slow, healthy) = (20 << 20, 100 << 10)
+        #expect(PeerLink.admits(behind: slow, of: [slow, slow, healthy], within: 50 << 20))
+        let all = [slow, slow, slow, healthy]
+        #expect(!PeerLink.admits(behind: slow, of: all, within: 50 << 20))
+        #expect(PeerLink.admits(behind: healthy, of: all, within: 50 << 20))
+    }
+
     /// A router reuses a token once it has the response, so a later cost would be charged to another request.
     @Test func theCostsOfATurnPrecedeItsResponsesInOneFrame() throws {
         let frames = try frames { session in

@@ -15,6 +15,7 @@
 //                      For `setting/upgrade.since` and `setting/upgrade.closing`, see `FormatUpgrade`
 // operation/ID         an `OperationRecord`
 // retired/ID           a `RetiredReplica`, by replica id
+// copy/ID              of replica ID, while it is an unconfirmed copy: its group id 4
 // former/ID            a `FormerShard`, by operation id
 // held/ID              a node that is given no replicas; no value
 // decision/NUMBER      a `Decision`; NUMBER is 8 bytes, big-endian
@@ -84,6 +85,7 @@ public enum StoreKey {
     static let probationPrefix = Bytes("probation/".utf8)
     static let stopPrefix = Bytes("stop/".utf8)
     static let zoneWaitPrefix = Bytes("zone-wait/".utf8)
+    static let copyPrefix = Bytes("copy/".utf8)
     static let routerPrefix = Bytes("router/".utf8)
 
     static func node(_ id: NodeID) -> Bytes { key(nodePrefix, id.rawValue) }
@@ -96,6 +98,7 @@ public enum StoreKey {
     public static func operation(_ id: OperationID) -> Bytes { key(operationPrefix, id.rawValue) }
     static func retired(_ id: ReplicaID) -> Bytes { key(retiredPrefix, id.rawValue) }
     public static func former(_ id: OperationID) -> Bytes { key(formerPrefix, id.rawValue) }
+    static func copy(_ id: ReplicaID) -> Bytes { key(copyPrefix, id.rawValue) }
     static func held(_ id: NodeID) -> Bytes { key(heldPrefix, id.rawValue) }
     public static func setting(_ name: String) -> Bytes { settingPrefix + Bytes(name.utf8) }
     static func history(_ id: ShardID) -> Bytes { key(historyPrefix, id.rawValue) }
@@ -291,6 +294,7 @@ public struct DurableState {
     public var operations: [OperationRecord] = []
     public var retired: [RetiredReplica] = []
     var former: [FormerShard] = []
+    var copies: [(replica: ReplicaID, group: GroupID)] = []
     var held: [NodeID] = []
     public var decisions: [Decision] = []
     public var settings: [(name: String, value: String)] = []
@@ -446,6 +450,11 @@ public struct DurableState {
             stops.append((NodeID(StoreKey.number(of: key)), try StoredTimer.start(in: value)))
         } else if key.starts(with: StoreKey.zoneWaitPrefix) {
             zoneWaits.append((NodeID(StoreKey.number(of: key)), try StoredTimer.start(in: value)))
+        } else if key.starts(with: StoreKey.copyPrefix) {
+            let group = try ByteReader.decode(value) { (reader) throws(DatabaseError) -> GroupID in
+                try reader.read()
+            }
+            copies.append((ReplicaID(StoreKey.number(of: key)), group))
         } else if key == StoreKey.repairPause {
             repairPause = try StoredTimer.start(in: value)
         } else if key.starts(with: StoreKey.probationPrefix) {

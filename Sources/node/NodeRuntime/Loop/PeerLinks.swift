@@ -14,6 +14,8 @@ final class PeerLink {
     static let frameBytes = 4 << 20
     /// Replication messages are dropped while this many bytes are unsent. Raft resends what matters.
     static let backlogBytesMax = 64 << 20
+    /// The unsent bytes that a link may have however many the others have, so that slow peers do not cut off the rest.
+    static let backlogBytesMin = 1 << 20
 
     let target: NodeID
     let address: SocketAddress
@@ -22,8 +24,6 @@ final class PeerLink {
     private var output = ByteWriter()
     private var frameStart = -1
     private(set) var isQueued = false
-    /// The highest format version that both sides support.
-    private var formatVersion = FormatVersion.first
     /// Whether the last attempt to connect was refused, or the connection broke.
     fileprivate(set) var isLost = false
     /// The number of messages dropped because there was no connection or too much was unsent.
@@ -36,19 +36,26 @@ final class PeerLink {
         self.links = links
     }
 
+    /// Whether a link with `unsentBytes` may take another replication message, while the links have `all` unsent.
+    static func admits(behind unsentBytes: Int, of all: some Sequence<Int>, within totalMax: Int)
+        -> Bool
+    {
+        unsentBytes < backlogBytesMin || unsentBytes < backlogBytesMax && all.reduce(0, +) < totalMax
+    }
+
     var isOpen: Bool { client?.connection != nil }
     fileprivate var unsentBytes: Int { output.count + (client?.connection?.pendingBytes ?? 0) }
 
     func append(_ message: PeerMessage) {
         guard let connection = client?.connection,
-            connection.pendingBytes < Self.backlogBytesMax
+            links.admits(behind: connection.pendingBytes)
         else {
             sendFailures += 1
             return
         }
         if frameStart < 0 { frameStart = Frame.begin(.peerMessages, in: &output) }
         let messageStart = output.count
-        message.encode(into: &output, for: formatVersion)
+        message.encode(into: &output, for: .highest)
         if output.count - frameStart > Self.frameBytes {
             Frame.end(frameStart, of: .peerMessages, lastMessage: messageStart, in: &output)
             frameStart = -1
@@ -102,8 +109,6 @@ final class PeerLink {
 extension PeerLink: RPCConnectionDelegate {
     func connectionDidOpen(_ connection: RPCConnection) {
         isLost = false
-        let highest = connection.peer?.formatVersions.highest ?? 0
-        formatVersion = FormatVersion.allCases.last { $0.rawValue <= highest } ?? .first
         meter.connectionDidOpen()
         connection.didMeasure = { [weak self, unowned links] trip in
             self?.meter.record(ping: trip.duration)
@@ -131,6 +136,8 @@ final class PeerLinks {
     fileprivate var queued: [PeerLink] = []
     @exclusivity(unchecked) private var links = SortedRecords<NodeID, PeerLink>()
     private let transport: RPCTransport
+    /// The limit for the unsent bytes of all links together.
+    private let unsentBytesMax: Int
     private let hello: (_ expects: NodeID) -> Hello
     /// Called when a connection breaks or cannot be made.
     var didLose: (NodeID, DatabaseError?) -> Void = { _, _ in }
@@ -138,7 +145,10 @@ final class PeerLinks {
     /// Called when a ping gets its response.
     var didMeasure: (RoundTrip) -> Void = { _ in }
 
-    init(transport: RPCTransport, hello: @escaping (_ expects: NodeID) -> Hello) {
+    init(
+        transport: RPCTransport, unsentBytesMax: Int, hello: @escaping (_ expects: NodeID) -> Hello
+    ) {
+        self.unsentBytesMax = unsentBytesMax
         self.transport = transport
         self.hello = hello
     }
@@ -175,6 +185,12 @@ final class PeerLinks {
     /// The node's address, or nil while there is no connection to it.
     func reachableAddress(of node: NodeID) -> SocketAddress? {
         isOpen(node) ? links[node]?.address : nil
+    }
+
+    /// Whether a link with `unsentBytes` may take another replication message.
+    fileprivate func admits(behind unsentBytes: Int) -> Bool {
+        PeerLink.admits(
+            behind: unsentBytes, of: links.elements.lazy.map(\.unsentBytes), within: unsentBytesMax)
     }
 
     /// Whether so little is unsent to `node` that low-priority frames may be queued without crowding out replication.

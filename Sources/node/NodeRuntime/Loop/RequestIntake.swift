@@ -216,6 +216,7 @@ final class RequestIntake {
     func carryOut(_ operation: ClientOperation, _ waiter: Waiter, _ session: RouterSession) {
         guard session.postponed.precede(operation) || !admit(operation, waiter) else { return }
         session.postponed.append(operation, waiter)
+        session.limitPostponed(within: context.memory)
         resumeSoon()
     }
 
@@ -265,6 +266,7 @@ final class RequestIntake {
             let waiting = sessions.all.filter { !$0.postponed.isEmpty }
             // In any order, since the first may take all the time.
             for session in waiting.shuffled(using: &context.random) {
+                defer { session.limitPostponed(within: context.memory) }
                 // Each measurement adds to the output, which a congested session would accumulate.
                 guard !session.isCongested else {
                     resumeSoon()

@@ -14,7 +14,8 @@ final class RouterSession {
     /// No further request is executed once the postponed requests use this many bytes. It equals what a router leaves
     /// unanswered, so that one busy key does not hold up the router's other clients.
     private static let postponedBytesMax = 64 << 20
-    /// The bytes of unread frames that do not count against `NodeMemory`, so that requests always arrive.
+    /// The bytes of unread frames, and of postponed requests, that do not count against `NodeMemory`, so that requests
+    /// always arrive.
     private static let unclaimedBytesMax = 4 << 20
 
     /// The work done for a session's requests before their execution: receiving frames and reading ahead. It is charged
@@ -28,6 +29,8 @@ final class RouterSession {
     let slot: Int32
     let generation: UInt32
     @exclusivity(unchecked) var postponed = PostponedRequests()
+    /// The memory of `postponed` beyond `unclaimedBytesMax`, and whether it fits; nil while there is none.
+    private var postponedClaim: (claim: NodeMemory.Claim, fits: Bool)?
     var unread = UnreadFrames()
     /// The memory of `unread` beyond `unclaimedBytesMax`; nil while there is none.
     private var unreadClaim: NodeMemory.Claim?
@@ -72,7 +75,19 @@ final class RouterSession {
 
     /// Whether the session's new requests must stay in `unread`, because too many responses are unsent or too many
     /// requests are postponed.
-    var isBacklogged: Bool { isCongested || postponed.memoryBytes >= Self.postponedBytesMax }
+    var isBacklogged: Bool { isCongested || postponedClaim?.fits == false }
+
+    /// Counts `postponed` against the node's memory. Call this whenever it has changed.
+    func limitPostponed(within memory: NodeMemory) {
+        let excess = postponed.memoryBytes - Self.unclaimedBytesMax
+        guard excess > 0 else {
+            postponedClaim = nil
+            return
+        }
+        let claim = postponedClaim?.claim ?? NodeMemory.Claim(on: memory)
+        let fits = claim.set(to: excess) && postponed.memoryBytes < Self.postponedBytesMax
+        postponedClaim = (claim, fits)
+    }
 
     /// Counts `unread` against the node's memory, and reads from the connection only while it fits. Call this whenever
     /// `unread` has changed.

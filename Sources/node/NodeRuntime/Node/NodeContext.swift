@@ -43,7 +43,7 @@ final class NodeContext {
         transport.clock = clock
         times = RequestTimes(slowAfter: settings.slowRequest)
         var hello: (NodeID) -> Hello = { _ in Hello(role: .node, cluster: 0, name: "") }
-        peers = PeerLinks(transport: transport) { hello($0) }
+        peers = PeerLinks(transport: transport, unsentBytesMax: memory.bytesMax / 8) { hello($0) }
         jobs = Completions(loop) { _ in }
         hello = { [unowned self] expected in self.hello(expects: expected) }
     }

@@ -140,6 +140,9 @@ final class QuorumService {
         var writer = ByteWriter()
         step.encode(for: replica.group, into: &writer)
         do throws(DatabaseError) {
+            guard replica.writes.hasMemory(for: writer.count) else {
+                throw DatabaseError(.overloaded, "the node is short of memory; nothing was applied")
+            }
             try writer.bytes.withRawBytes { (bytes) throws(DatabaseError) in
                 try replica.writes.enqueue(bytes, keyHash: nil, waiter: waiter)
             }

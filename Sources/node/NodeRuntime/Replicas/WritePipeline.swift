@@ -64,9 +64,14 @@ final class WritePipeline {
     /// retries. Always false if the write was admitted before and has waited for the former owner of a moving shard.
     func isLogSaturated(_ operation: ClientOperation) -> Bool {
         guard !operation.flags.contains(.previousImported) else { return false }
-        guard claim.admits(operation.bytes.count, behind: requests.byteCount) else { return true }
+        guard hasMemory(for: operation.bytes.count) else { return true }
         return !requests.isEmpty
             && raft.disk.allowance.isUsedUp(unstaged: requests.unloggedBytes, at: context.now)
+    }
+
+    /// Returns whether the node's memory admits another `byteCount` bytes of writes to this queue, and claims them if so.
+    func hasMemory(for byteCount: Int) -> Bool {
+        claim.admits(byteCount, behind: requests.byteCount)
     }
 
     /// Throws if a voter is silent or lagging, so that a write with `ACKS ALL` fails at once instead of timing out.

@@ -1,8 +1,8 @@
 import KVBase
 import ShardCore
 
-/// What comparisons of digests have shown about replicas (docs/internals/repair.md). It is kept in memory, and
-/// `VerificationRule` restores it from the stored verifications after a failover.
+/// What comparisons of digests have shown about replicas (docs/internals/repair.md). The unconfirmed copies are
+/// stored. After a failover, `VerificationRule` restores the rest from the stored verifications.
 struct ReplicaVerdicts: Sendable {
     enum Verdict: Hashable, Sendable {
         /// A majority has the same records of the shard, and these replicas have others. The list may be empty.
@@ -33,6 +33,8 @@ struct ReplicaVerdicts: Sendable {
     private(set) var disputes = SortedRecords<ShardID, Dispute>()
     /// The copies whose agreement with another replica proves nothing, because that one may be their source.
     private var unconfirmed = SortedRecords<ReplicaID, Mark>()
+    /// The replicas that the metadata lists as unconfirmed.
+    private var stored: Set<ReplicaID> = []
 
     func isOutvoted(_ replica: ReplicaID) -> Bool { outvoted[replica] != nil }
 
@@ -65,6 +67,25 @@ struct ReplicaVerdicts: Sendable {
                 for: shard)
         case .unconfirmed(let replica): unconfirmed.set(mark(replica), for: replica)
         }
+    }
+
+    /// Adds the unconfirmed copies that an earlier controller has stored.
+    mutating func restore(_ durable: DurableState, now: Instant) {
+        for (replica, group) in durable.copies {
+            add(.unconfirmed(replica), in: group, next: OperationID(durable.nextOperation), now: now)
+            stored.insert(replica)
+        }
+    }
+
+    /// Returns the changes that make the metadata list the present unconfirmed copies.
+    mutating func takeChanges() -> [MetadataChange] {
+        let gone = stored.filter { unconfirmed[$0] == nil }.sorted()
+        stored.subtract(gone)
+        var transaction = MetadataTransaction(changes: gone.map { .delete(key: StoreKey.copy($0)) })
+        for mark in unconfirmed.elements where stored.insert(mark.replica).inserted {
+            transaction.put(StoreKey.copy(mark.replica)) { $0.write(mark.group) }
+        }
+        return transaction.changes
     }
 
     /// Confirms the copies that existed when `verification` began, which found all replicas of all tables equal.
