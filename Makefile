@@ -271,12 +271,6 @@ benchmarks: deps build .build/venv .build/valkey/bin/valkey-server ## measure an
 	@scripts/install-packages golang-etcd-server-dev
 	PATH="$$PATH:$(CURDIR)/.build/valkey/bin" .build/venv/bin/python scripts/benchmarks.py $(ARGS)
 
-# Former names of targets.
-.PHONY: figures sessions mutations
-figures: benchmarks
-sessions: test-random
-mutations: test-mutations
-
 CONFIGURATION ?= release
 .PHONY: deb
 deb: $(if $(filter release,$(CONFIGURATION)),build) ## Debian packages, below .build/deb; CONFIGURATION=debug packages what `make debug` built

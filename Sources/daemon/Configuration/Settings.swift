@@ -27,8 +27,8 @@ public struct Settings: Sendable {
         let setting: Setting
         var value: SettingValue?
         var origin: Origin
-        /// The value that the parser of release 0.1 would have read, if it differs from `value`, and otherwise nil.
-        var former: SettingValue?
+        /// The texts after the `=` of the file's lines that gave `value`, with their quotes and comments.
+        var rawTexts: [String] = []
         /// A warning for the operator if a size was written without a unit, and otherwise nil.
         var warning: String?
     }
@@ -47,16 +47,9 @@ public struct Settings: Sendable {
         self.indexes = indexes
     }
 
-    /// These settings as release 0.1 would have parsed them. A name, path or password that it read differently may
-    /// already be in use.
-    public var former: Settings {
-        Settings(
-            entries: entries.map { entry in
-                var entry = entry
-                if let former = entry.former { entry.value = former }
-                return entry
-            })
-    }
+    /// Returns the setting's texts in the settings file, one per line, with their quotes and comments. Empty if its
+    /// value has another origin.
+    public func rawTexts(_ name: String) -> [String] { entry(name).rawTexts }
 
     /// Whether the setting has a value, even if only its default.
     public func isSet(_ name: String) -> Bool { entry(name).value != nil }

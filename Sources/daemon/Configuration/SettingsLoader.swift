@@ -119,12 +119,6 @@ public struct SettingsLoader: Sendable {
         var seen: Set<Int> = []
         for item in file.entries {
             let (name, origin) = (item.name, Settings.Origin.file(path: path, line: item.line))
-            // An upgrade restarts a router with the file that the previous release needed until then.
-            if name == "tables.implicit" {
-                warnings.append(
-                    "\(origin): \(name) was removed and has no effect; delete this line")
-                continue
-            }
             guard let index = settings.firstIndex(where: { $0.name == name }) else {
                 let hint =
                     section(of: item.key)
@@ -163,16 +157,12 @@ public struct SettingsLoader: Sendable {
                 continue
             }
             let before = isFirst ? nil : entries[index].value
+            let rawTexts = entries[index].rawTexts + [String(item.written)]
             apply(written.text, origin, &entries[index], &problems)
+            entries[index].rawTexts = rawTexts
             if case .list(let earlier)? = before, case .list(let more)? = entries[index].value {
                 entries[index].value = .list(earlier + more)
             }
-        }
-        for index in seen {
-            let texts = file.former.values[settings[index].name] ?? []
-            // There is no former value if release 0.1 would have refused the file, as for a name in capitals.
-            guard texts.count == 1 || settings[index].isList && !texts.isEmpty else { continue }
-            entries[index].remember(former: texts.joined(separator: ","))
         }
     }
 
@@ -198,15 +188,8 @@ public struct SettingsLoader: Sendable {
             let setting = entries[index].setting
             let paths = setting.spellings.map { "\(directory)/\($0.name)" }
                 .filter { (path: String) in access(path, F_OK) == 0 }
-            guard let path = onlySource(paths, of: setting, &problems),
-                var content = applySecret(
-                    at: path, .credential(path: path), &entries[index], &problems)
-            else { continue }
-            // Release 0.1 dropped only one line feed, so clients may send what precedes it.
-            if content.last == 0x0A { content.removeLast() }
-            if let former = String(validating: content, as: UTF8.self) {
-                entries[index].remember(former: former)
-            }
+            guard let path = onlySource(paths, of: setting, &problems) else { continue }
+            applySecret(at: path, .credential(path: path), &entries[index], &problems)
         }
     }
 
@@ -226,7 +209,7 @@ public struct SettingsLoader: Sendable {
             guard let name = onlySource(given, of: setting, &problems), let text = environment[name]
             else { continue }
             if files.contains(name) {
-                _ = applySecret(at: text, .environment(variable: name), &entries[index], &problems)
+                applySecret(at: text, .environment(variable: name), &entries[index], &problems)
             } else {
                 apply(text, .environment(variable: name), &entries[index], &problems)
             }
@@ -245,30 +228,24 @@ public struct SettingsLoader: Sendable {
 
     private func variable(named name: String) -> String { "\(program)_\(name)".uppercased() }
 
-    /// Gives a path setting the `path` of a secret's file, and any other setting the secret in it. Returns the file's
-    /// content if a valid secret was read from it.
+    /// Gives a path setting the `path` of a secret's file, and any other setting the secret in it.
     private func applySecret(
         at path: String, _ origin: Settings.Origin, _ entry: inout Settings.Entry,
         _ problems: inout [String]
-    ) -> Bytes? {
-        guard !entry.setting.isPath else {
-            apply(path, origin, &entry, &problems)
-            return nil
-        }
+    ) {
+        guard !entry.setting.isPath else { return apply(path, origin, &entry, &problems) }
         let prefix = origin == .credential(path: path) ? "" : "\(origin): "
         let content: Bytes
         do throws(ConfigurationError) {
             content = try SettingsFile.content(of: path)
         } catch {
             problems += error.messages.map { prefix + $0 }
-            return nil
+            return
         }
         do throws(SecretText.Problem) {
             apply(try SecretText.line(of: content), origin, &entry, &problems)
-            return content
         } catch {
             problems.append("\(prefix)\(path) \(error.message)")
-            return nil
         }
     }
 
@@ -290,7 +267,7 @@ public struct SettingsLoader: Sendable {
     ) {
         do throws(DatabaseError) {
             entry.origin = origin
-            entry.former = nil
+            entry.rawTexts = []
             if entry.setting.isSecret, text.isEmpty {
                 throw DatabaseError(.invalidRequest, "a secret must not be empty")
             }
@@ -419,12 +396,5 @@ public struct SettingsLoader: Sendable {
             }
         }
         return text
-    }
-}
-
-extension Settings.Entry {
-    fileprivate mutating func remember(former text: String) {
-        let former = try? SettingValue.parse(text, as: setting.kind)
-        self.former = former == value ? nil : former
     }
 }

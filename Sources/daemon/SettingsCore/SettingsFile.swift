@@ -13,7 +13,6 @@ public struct SettingsFile {
     }
 
     public private(set) var entries: [Entry] = []
-    public private(set) var former = LegacySettingsSyntax()
     /// Warnings about lines that are irregular and have no effect.
     public private(set) var warnings: [String] = []
 
@@ -21,7 +20,6 @@ public struct SettingsFile {
         var section = ""
         var above: (setting: Setting, written: Substring)?
         for (index, raw) in TextLines.split(content).enumerated() {
-            former.take(raw)
             let line = TextLines.plain(raw)
             let text = line.trimmed
             guard let first = text.first, !Self.remarkSigns.contains(first) else { continue }

@@ -12,6 +12,7 @@ final class FieldReader {
     /// The optional keys that may appear without a value. For any other key that is an error, because it could silently
     /// turn off encryption or select the root disk.
     private static let mayBeEmpty = ["zone", "settings", "cluster"] + SettingsDecoder.roles
+    static let backupAdvice = "give a destination, or write `backup: none` to run without a backup"
 
     private(set) var problems: [Problem] = []
     /// Warnings about values that are valid, but may not mean what was intended.
@@ -91,7 +92,9 @@ final class FieldReader {
             } else if !entry.node.isNull {
                 fields[entry.key] = entry
             } else if !required.contains(entry.key), !Self.mayBeEmpty.contains(entry.key) {
-                report(.missing, entry, "give it a value, or remove the key")
+                let advice =
+                    entry.key == "backup" ? Self.backupAdvice : "give it a value, or remove the key"
+                report(.missing, entry, advice)
             }
         }
         for key in required where fields[key] == nil && (field.node.isMapping || field.node.isNull)

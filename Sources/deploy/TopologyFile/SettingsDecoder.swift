@@ -111,8 +111,8 @@ struct SettingsDecoder {
         return storable(value, as: setting.name, role, field)
     }
 
-    /// Warns of each entry of `security.hosts` that the daemons refuse. That is no error, because release 0.4 accepts
-    /// such a file, and every host may override the value.
+    /// Warns of each entry of `security.hosts` that the daemons refuse. That is no error, because every host may
+    /// override the value.
     private func warnOfInvalidHosts(_ list: String, _ field: Field) {
         for host in list.split(separator: ",") where !Signer.isHost(String(host)) {
             reader.warn(

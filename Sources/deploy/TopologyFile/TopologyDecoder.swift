@@ -21,7 +21,7 @@ struct TopologyDecoder {
             ])
         let declinesBackup =
             if case .scalar("none") = fields["backup"]?.node.value { true } else { false }
-        let backupSection = declinesBackup ? nil : fields["backup"]
+        let backupSection = declinesBackup ? nil : withoutDenial(fields["backup"])
         let settings = SettingsDecoder(reader: reader, hasBackup: backupSection != nil)
         let sections = reader.fields(
             fields["settings"], optional: ["cluster"] + SettingsDecoder.roles)
@@ -83,6 +83,15 @@ struct TopologyDecoder {
                 .missing, file, "`packages` (a directory of .deb files) or `version` is required")
         }
         return .directory(localPath(fields["packages"]) ?? "")
+    }
+
+    /// Returns the `backup` field, unless its value is another way to say that there is no backup. That is reported.
+    private func withoutDenial(_ field: Field?) -> Field? {
+        guard let field, case .scalar(let text) = field.node.value,
+            ["", "none", "false", "no", "off"].contains(text.lowercased())
+        else { return field }
+        reader.report(.invalid, field, FieldReader.backupAdvice)
+        return nil
     }
 
     private func backup(_ field: Field?, _ settings: SettingsDecoder) -> Topology.Backup? {

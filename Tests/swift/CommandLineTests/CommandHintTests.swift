@@ -9,7 +9,6 @@ import Testing
         ("group replace 1", "node replace"), ("table split stocks", "shard split"),
         ("table shards", "shard list"), ("shard ls", "shard list"), ("cluster top", "load top"),
         ("record del t k", "record delete"), ("cluster restore", "backup restore"),
-        ("data-backup ls", "backup points"), ("data-backup show", "backup show"),
         ("node rebalance", "cluster rebalance"), ("cluster story", "cluster events"),
         ("user del anna", "user remove"), ("table delete stocks", "table drop"),
         ("tables ls", "table list"), ("create table stocks", "table create"),
@@ -24,10 +23,9 @@ import Testing
     }
 
     @Test(arguments: [
-        ("storry", "cluster events"), ("restore-tabel", "table restore"), ("data-bakup", "backup"),
-        ("certs autority", "certs ca"), ("cetrs", "certs"), ("stauts", "status"),
+        ("cetrs", "certs"), ("stauts", "status"),
     ])
-    func aMisspelledNameLeadsToTheCurrentOne(guess: String, name: String) throws {
+    func aMisspelledNameIsCorrected(guess: String, name: String) throws {
         let run = try CommandRun("kvctl", guess.components(separatedBy: " "))
         #expect(run.exitCode == 2 && run.errors.contains("did you mean \(name)?"), "\(run.errors)")
     }
@@ -45,18 +43,29 @@ import Testing
         }
     }
 
-    @Test(arguments: ["restore stocks", "restore stocks --at 10m --as old"])
-    func restoreWithATableNamesBothCommands(guess: String) throws {
-        let run = try CommandRun("kvctl", guess.components(separatedBy: " "))
+    @Test(arguments: [
+        ("nodes", "node list"), ("nodes --help", "node list"), ("help why", "cluster why"),
+        ("--dir /nonexistent drain node-1", "node drain"), ("certs", "certs list"),
+        ("config -o json", "config list"),
+        ("certs authority", "certs ca"), ("join-token --role node", "join-token create"),
+        ("data-backup now", "backup now --scope data"), ("data-backup", "backup"),
+        ("upgrade finish --yes", "upgrade finalize"),
+        ("restore stocks", "table restore"), ("restore --from /b", "metadata restore"),
+        ("import --from redis://host", "database import"),
+        ("table create t --if-missing", "table create --if-not-exists"),
+        ("join-token create --for=2h", "join-token create --ttl"),
+        ("cluster apply --revert", "cluster apply"),
+    ])
+    func aFormerNameIsAnErrorThatNamesItsSuccessor(former: String, successor: String) throws {
+        let run = try CommandRun("kvctl", former.components(separatedBy: " "))
         #expect(run.exitCode == 2 && run.output.isEmpty)
-        #expect(run.errors.contains("kvctl table restore TABLE"), "\(run.errors)")
-        #expect(run.errors.contains("kvctl metadata restore --from"), "\(run.errors)")
+        #expect(run.errors.prefix { $0 != "\n" }.contains("kvctl \(successor)"), "\(run.errors)")
     }
 
     @Test func aTopologyFileIsNotAPlan() throws {
         let directory = TemporaryDirectory()
         directory.write("cluster.yaml", Array("name: shop\n".utf8))
-        let run = try CommandRun("kvctl", ["apply", directory.path + "/cluster.yaml"])
+        let run = try CommandRun("kvctl", ["ops", "apply", directory.path + "/cluster.yaml"])
         #expect(run.exitCode == 2 && run.errors.contains("kvctl cluster apply \(directory.path)"))
     }
 }

@@ -9,7 +9,6 @@ import Testing
         var name: String
         var aliases: [String]
         var examples: [String]
-        var replacedBy: String?
         var arguments: [Argument]
         var flags: [Flag]
     }
@@ -41,7 +40,7 @@ import Testing
         #expect(commands.count > 80)
         #expect(Set(commands.map(\.name)).count == commands.count)
         var pages = try ["--help", "help --all", "node --help"].map { try output("kvctl", $0) }
-        for command in commands where command.replacedBy == nil {
+        for command in commands {
             let help = try output("kvctl", command.name + " --help")
             #expect(help.hasPrefix("kvctl \(command.name) - "))
             #expect(help.contains("Examples:\n  kvctl \(command.name)"))
@@ -56,7 +55,7 @@ import Testing
 
     /// The sessions of test_operator_sessions.py take the values of flags from the examples.
     @Test func everyKindOfValueHasAnExample() throws {
-        let commands = try commands().filter { $0.replacedBy == nil }
+        let commands = try commands()
         // These depend on the cluster, so the sessions supply them.
         var shown: Set<String?> = [nil, "ID", "NUMBER:SEAL", "SEQUENCER", "HEX", "HOST", "VERSION"]
         for command in commands {
@@ -98,13 +97,13 @@ import Testing
             $0.components(separatedBy: "  ")[1].components(separatedBy: ", ")
         }
         #expect(listed.starts(with: ["status", "doctor", "split", "replace"]))
-        let current = try commands().filter { $0.replacedBy == nil }
+        let current = try commands()
         let firstWords = Set(current.map { $0.name.components(separatedBy: " ")[0] })
         #expect(listed.sorted() == firstWords.subtracting(["help"]).sorted())
     }
 
     @Test func everyCommandIsANounAndAVerb() throws {
-        let current = try commands().filter { $0.replacedBy == nil }
+        let current = try commands()
         let others = current.filter { $0.name.components(separatedBy: " ").count != 2 }
         let shortForms = others.filter { !$0.aliases.isEmpty }.map(\.name)
         #expect(shortForms.sorted() == ["doctor", "replace", "split", "status"])

@@ -173,21 +173,4 @@ import TopologyFile
         #expect(site.findings == ["failure portInUse db2"])
         #expect(!site.endpoints.contains { $0.address.port == 9093 })
     }
-
-    @Test func onlyAMaskBesideAnInstanceOfRelease4IsRemoved() {
-        var mask = UnitFacts(activeState: "inactive", isEnabled: false)
-        mask.isMasked = true
-        var model = ApplyModel()
-        model["db1"].facts.units["prometheus.service"] = mask
-        let first = model.apply(monitored())
-        #expect(!first.steps.contains { $0.description?.action == "unmask" })
-        #expect(model.defects(monitored()) == [])
-
-        model["db1"].facts.state[SystemPackage.prometheus.maskReviewedKey] = nil
-        for topology in [monitored(), ApplyModel.topology()] {
-            var upgraded = model
-            #expect(upgraded.apply(topology).steps.contains { $0.description?.action == "unmask" })
-            #expect(upgraded.defects(topology) == [])
-        }
-    }
 }

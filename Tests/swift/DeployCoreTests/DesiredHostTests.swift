@@ -1,7 +1,8 @@
-import DeployCore
 import TestKit
 import Testing
 import TopologyFile
+
+@testable import DeployCore
 
 @Suite struct DesiredHostTests {
     /// What db1 must do when the end of the file changes, by unit.
@@ -77,20 +78,21 @@ import TopologyFile
             DaemonSettings(.controller, values: [name: new]).effect(replacing: before) == expected)
     }
 
-    @Test func backupSettingsOfRelease3SurviveAnUpgrade() throws {
+    @Test func separateBackupSettingsSurviveAnUpgrade() throws {
         var topology = try TopologyFile.parse(
             topologyText(top: "backup: {to: 's3://b/p?region=r', key: {env: K}}"))
-        func desired(supportsDestination: Bool, after old: DesiredHost? = nil) -> DesiredHost {
-            topology.chooseBackupSettings(
-                supportsDestination: supportsDestination,
-                installed: old.map { [$0.files[0].content] } ?? [])
+        let new = topology.desired(topology.hosts[0])
+        topology.backup?.usesSeparateSettings = true
+        let old = topology.desired(topology.hosts[0])
+        func desired(after installed: [DesiredHost]) -> DesiredHost {
+            topology.chooseBackupSettings(installed: installed.map { $0.files[0].content })
             return topology.desired(topology.hosts[0])
         }
-        let (old, new) = (desired(supportsDestination: false), desired(supportsDestination: true))
         #expect(old.files[0].settings?["backup.to"] == "s3://b/p/metadata?region=r")
         #expect(old.secrets[0].path == "/etc/credstore/kvcontrollerd.data-backup.key")
         #expect(new.files[0].settings?["backup.destination"] == "s3://b/p?region=r")
-        #expect(desired(supportsDestination: true, after: old) == old)
-        #expect(desired(supportsDestination: false, after: new) == new)
+        #expect(desired(after: [new]) == new)
+        #expect(desired(after: [old]) == old)
+        #expect(desired(after: []) == new)
     }
 }

@@ -6,8 +6,8 @@ import Testing
 
 struct PackageVariantTests {
     private let topology = ApplyModel.topology()
-    private let old = build("0.4.0", "a12", "a13")
-    private let new = build("0.5.0", "b12", "b13")
+    private let old = build("0.5.0", "a12", "a13")
+    private let new = build("0.6.0", "b12", "b13")
     private var hosts: [String: HostFacts]
 
     private static func build(_ version: String, _ twelve: String, _ thirteen: String)
@@ -24,7 +24,7 @@ struct PackageVariantTests {
         for name in hosts.keys {
             hosts[name]?.system.distribution = "debian"
             hosts[name]?.system.release = name == "db3" ? "13" : "12"
-            hosts[name]?.state[PackageBuild.stateKey] = "0.4.0_a12"
+            hosts[name]?.state[PackageBuild.stateKey] = "0.5.0_a12"
         }
     }
 
@@ -72,8 +72,8 @@ struct PackageVariantTests {
     }
 
     @Test func anotherBuildForTheSameDistributionIsAnUpgrade() {
-        let installed = PackageBuild(id: "0.4.0_a13")!
-        #expect(!Self.build("0.4.0", "a12", "c13").matches(installed))
+        let installed = PackageBuild(id: "0.5.0_a13")!
+        #expect(!Self.build("0.5.0", "a12", "c13").matches(installed))
     }
 
     @Test mutating func eachHostRollsBackToItsOwnFiles() throws {
@@ -82,13 +82,13 @@ struct PackageVariantTests {
         #expect(try beginUpgrade(to: new) == ["a12", "a12", "a13"])
         install(new, on: "db1", "db2", "db3")
         #expect(try beginUpgrade(to: new) == ["a12", "a12", "a13"])
-        #expect(try beginUpgrade(to: Self.build("0.5.1", "c12", "c13")) == ["b12", "b12", "b13"])
+        #expect(try beginUpgrade(to: Self.build("0.6.1", "c12", "c13")) == ["b12", "b12", "b13"])
     }
 
     /// The hosts of each distribution agree among themselves at the interruption.
     @Test mutating func anInterruptedRebuildKeepsItsRollbackPoint() throws {
         install(old, on: "db3")
-        let rebuilt = Self.build("0.4.0", "c12", "c13")
+        let rebuilt = Self.build("0.5.0", "c12", "c13")
         #expect(try beginUpgrade(to: rebuilt) == ["a12", "a12", "a13"])
         install(rebuilt, on: "db3")
         #expect(try beginUpgrade(to: rebuilt) == ["a12", "a12", "a13"])

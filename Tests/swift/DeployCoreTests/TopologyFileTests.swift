@@ -33,6 +33,14 @@ func topologyText(db3: String = "", address: String = "10.0.1.3", top: String = 
         #expect(try !TopologyFile.parse(topologyText()).declinesBackup)
     }
 
+    @Test(arguments: ["None", "false", "", "''", "null"])
+    func otherWaysToDeclineTheBackupGetAdvice(value: String) {
+        let error = #expect(throws: TopologyError.self) {
+            try TopologyFile.parse(topologyText(top: "backup: \(value)"))
+        }
+        #expect(error?.description.contains("`backup: none`") == true)
+    }
+
     @Test func defaultsAndPaths() throws {
         let top = "backup: {to: 's3://b/p', key: {file: k}, credentials: {env: S3}}\nhaproxy: db2"
         let text = topologyText(db3: "zone: no, spare: yes", address: "'[FD00:0::3]'", top: top)

@@ -93,16 +93,13 @@ import Testing
         #expect(assembler.finish(history: earlier)?.content == stream(deleted: 0, added: 1))
     }
 
-    @Test func theLimitOfAFieldDependsOnTheFormatVersion() {
-        func fits(_ valueBytes: Int, allowsLargeFields: Bool) -> Bool {
+    @Test func aFieldHoldsTheLargestValue() {
+        func fits(_ valueBytes: Int) -> Bool {
             let field = KeyEntry.Field(name: Self.a, value: Bytes(repeating: 0, count: valueBytes))
-            return ElementLimits.excess(in: .hash([field]), allowsLargeFields: allowsLargeFields)
+            return ElementLimits.excess(in: .hash([field]))
                 == nil
         }
-        #expect(fits(ElementLimits.elementBytesMax - 1, allowsLargeFields: false))
-        #expect(!fits(ElementLimits.elementBytesMax, allowsLargeFields: false))
-        #expect(fits(Limits.valueBytesMax, allowsLargeFields: true))
-        #expect(!fits(Limits.valueBytesMax + 1, allowsLargeFields: true))
+        #expect(fits(Limits.valueBytesMax) && !fits(Limits.valueBytesMax + 1))
     }
 
     @Test func onlyASmallCollectionIsOneTransaction() {

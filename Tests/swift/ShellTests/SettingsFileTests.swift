@@ -174,33 +174,18 @@ private func utf16(_ text: String, mark: [UInt8], isLittle: Bool) -> [UInt8] {
     }
 
     @Test(arguments: [
-        ("one ;two", "one", "one", true), ("one #two", "one", "one #two", true),
-        ("\"one #two\"", "one #two", "\"one #two\"", false),
-        ("one;two#", "one;two#", "one;two#", false),
-        ("#one", "#one", "#one", false), ("\"one", "\"one", "\"one", false),
-        ("'one", "'one", "'one", false),
+        ("one ;two", "one", true), ("one #two", "one", true), ("\"one #two\"", "one #two", false),
+        ("one;two#", "one;two#", false), ("#one", "#one", false), ("\"one", "\"one", false),
+        ("'one", "'one", false),
     ])
     func passwordsKeepTheirSigns(
-        written: String, text: String, former: String, isWarnedOf: Bool
+        written: String, text: String, isWarnedOf: Bool
     ) throws {
         let file = "name = x\n[auth]\npassword = \(written)\n"
         let settings = try load(Array(file.utf8), in: directory)
         #expect(settings.string("auth.password") == text)
-        #expect(settings.former.string("auth.password") == former)
         #expect(settings.warnings.count == (isWarnedOf ? 1 : 0))
         #expect(!settings.warnings.joined().contains("two"))
-    }
-
-    // MARK: What goes by a value of the first release
-
-    @Test func aKnownNameStays() throws {
-        let file = Array("name = node-9   # first row\n".utf8)
-        let settings = try load(file, in: directory)
-        #expect(try settings.ownName(known: nil).value == "node-9")
-        #expect(try settings.ownName(known: "node-9").warning == nil)
-        let kept = try settings.ownName(known: "node-9   # first row")
-        #expect(kept.value == "node-9   # first row")
-        #expect(kept.warning?.contains("settings.ini:1: name stays") == true)
     }
 
     @Test func aNewNameIsAGoodOne() throws {
@@ -211,22 +196,18 @@ private func utf16(_ text: String, mark: [UInt8], isLittle: Bool) -> [UInt8] {
         #expect(known.warning != nil)
     }
 
-    @Test func directoriesWithDataStay() throws {
+    @Test(arguments: ["", " ; a comment"])
+    func aDirectoryWithACommentInItsNameIsNotMissed(suffix: String) throws {
         let path = "\(directory.path)/disk1"
-        let file = Array("name = x\ndata = \(path) # the big one\n  spare = true\n".utf8)
-        let settings = try load(file, in: directory)
+        let raw = "\(path) # the big one"
+        let settings = try load(Array("name = x\ndata = \(raw)\(suffix)\n".utf8), in: directory)
         #expect(try settings.directories("data").value == [path])
-        #expect(settings.boolean("spare"))
-        // As the first release made them.
-        let former = settings.former.list("data")
-        #expect(former == ["\(path) # the big one", "spare = true"])
-        let alone = try load(Array("name = x\ndata = \(path) # the big one\n".utf8), in: directory)
-        mkdir("\(path) # the big one", 0o700)
-        #expect(try alone.directories("data").value == ["\(path) # the big one"])
-        #expect(try alone.directories("data").warning != nil)
-        // The first release refused names in capitals: it has nothing to say.
-        let capitals = try load(Array("NAME = x\nDATA = /disk1\n".utf8), in: directory)
-        #expect(try capitals.directories("data").value == ["/disk1"])
-        #expect(capitals.former.list("data") == ["/disk1"])
+        mkdir(raw, 0o700)
+        let error = #expect(throws: DatabaseError.self) { try settings.directories("data") }
+        #expect(error?.message.contains(raw) == true)
+        let quoted = try load(Array("name = x\ndata = \"\(raw)\"\n".utf8), in: directory)
+        #expect(try quoted.directories("data").value == [raw])
+        rename(raw, path)
+        #expect(try settings.directories("data").value == [path])
     }
 }

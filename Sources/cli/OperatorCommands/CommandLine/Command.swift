@@ -13,8 +13,6 @@ struct Flag {
     var help: String
     /// The allowed values, for validation and completion. Empty if any value is allowed.
     var choices: [String] = []
-    /// If this is a flag's former name, its current name, under which the handler reads it. Help omits former names.
-    var replacedBy: String?
 
     static func option(
         _ name: String, _ value: String, short: Character? = nil, choices: [String] = [],
@@ -73,16 +71,10 @@ struct Command: Sendable {
     var examples: [String]
     /// Whether an unexpected argument may be part of a password, so that errors must not quote it.
     var mayContainPassword = false
-    /// Advice for a usage error of a command that takes no arguments but was given one.
-    var strayArgumentHint: String?
-    /// The command's other current names, such as its short form. `Spellings` sets this property, `isShortForm`,
-    /// `replacedBy` and `impliedFlags`.
+    /// The command's other names, such as its short form. `ShortForms` sets this property and
+    /// `isShortForm`.
     var aliases: [String] = []
     var isShortForm = false
-    /// If this is a command's former name, the current name of the command that it runs. Help omits former names.
-    var replacedBy: String?
-    /// Flag values that a former name implies, such as `--scope data` for the former data backup commands.
-    var impliedFlags: [String: String] = [:]
     var run: Handler
 
     typealias Handler = @Sendable (Invocation) throws(Failure) -> ExitCode
@@ -100,19 +92,8 @@ struct Command: Sendable {
 
     var verb: String { path[path.count - 1] }
 
-    /// The name to show in help and messages: `replacedBy` if this entry is a former name, otherwise `name`.
-    var currentName: String { replacedBy ?? name }
-
-    /// The words of `currentName`, followed by the implied flags.
-    var currentWords: [String] {
-        currentName.split(separator: " ").map(String.init)
-            + impliedFlags.sorted { $0.key < $1.key }.flatMap { ["--" + $0.key, $0.value] }
-    }
-
-    /// Whether help lists this entry. It shows each command once, under its full current name.
-    var isListed: Bool { replacedBy == nil && !isShortForm }
-
-    var currentFlags: [Flag] { flags.filter { $0.replacedBy == nil } }
+    /// Whether help lists this entry. It shows each command once, under its full name.
+    var isListed: Bool { !isShortForm }
 
     /// The name and the arguments as help shows them, such as `table create NAME`.
     var synopsis: String {

@@ -21,7 +21,7 @@ enum CommandHints {
             "for all nodes: kvctl node list\nfor one node: kvctl node describe NODE"
         ),
         (
-            ["pitr", "rpo", "snapshot", "data-backup restore", "undrop", "table undrop"],
+            ["pitr", "rpo", "snapshot", "undrop", "table undrop"],
             """
             for point-in-time recovery: kvctl table restore TABLE --at TIME --as NEW
             for the available recovery points: kvctl backup points
@@ -81,10 +81,16 @@ enum CommandHints {
     /// Returns the usage error for the unknown command `words`, with a suggestion if there is one. Either the first
     /// word is unknown, or it is a known noun followed by an unknown verb.
     static func unknown(_ words: [String], among commands: [Command]) -> Failure {
-        let isFamily = words.count > 1 && commands.contains { $0.path[0] == words[0] }
+        let isFamily = commands.contains { $0.path[0] == words[0] }
+        let help = isFamily ? "kvctl \(words[0]) --help" : "kvctl --help"
+        let name = words.prefix(2).prefix { !$0.hasPrefix("-") }.joined(separator: " ")
+        // A noun that was also a command, such as `config`, is not that command if a verb follows.
+        for former in isFamily ? [name] : [name, words[0]] {
+            guard let advice = FormerNames.advice(for: former) else { continue }
+            return Failure(.usage, "unknown command '\(former)'\(advice)\nsee: \(help)")
+        }
         let meant = meant(by: words, among: commands)
         let path = Array(words.prefix(isFamily || meant != nil ? 2 : 1))
-        let help = isFamily ? "kvctl \(Spellings.currentNoun(words[0])) --help" : "kvctl --help"
         let hint = hint(path, meant: meant, commands)
         return Failure(
             .usage, "unknown command '\(path.joined(separator: " "))'\(hint)\nsee: \(help)")
@@ -98,12 +104,13 @@ enum CommandHints {
         for (word, verb) in [(first, second), (second, first)] {
             let verbs = [verb] + (synonyms.first { $0.contains(verb) } ?? [])
             let singular = word.hasSuffix("s") ? String(word.dropLast()) : word
-            let nouns = [word, singular, Spellings.currentNoun(word)]
+            let nouns = [word, singular]
             for path in verbs.flatMap({ verb in nouns.map { [$0, verb] } }) {
-                if let own = commands.first(where: { $0.path == path }) { return own.currentName }
+                if let own = commands.first(where: { $0.path == path }) { return own.name }
             }
             // A verb that was once a command, as in `table shards`, stands for its successor.
-            let successor = commands.first { $0.path == [verb] }?.currentName
+            let successor =
+                FormerNames.successors[verb]?.first ?? commands.first { $0.path == [verb] }?.name
             for noun in nouns {
                 let other = related[noun]?.first { $0 == successor || $0.hasSuffix(" " + verb) }
                 if let other { return other }
@@ -124,20 +131,12 @@ enum CommandHints {
         return spellingHint(path, commands)
     }
 
-    /// Returns a "did you mean" hint, with current names, if the last word of `path` is misspelled; else "".
+    /// Returns a "did you mean" hint if the last word of `path` is misspelled; else "".
     private static func spellingHint(_ path: [String], _ commands: [Command]) -> String {
-        let (index, noun) = (path.count - 1, path.dropLast().map(Spellings.currentNoun))
+        let (index, noun) = (path.count - 1, path.dropLast())
         let siblings = commands.filter { $0.path.count > index && $0.path.starts(with: noun) }
         guard let word = Suggestion.match(for: path[index], in: siblings.map { $0.path[index] })
         else { return "" }
-        let found = siblings.filter { $0.path[index] == word }
-        guard let former = found.first, found.allSatisfy({ $0.replacedBy != nil }) else {
-            // The verb may not exist under the noun's former name.
-            let words = noun.elementsEqual(path.dropLast()) ? [word] : noun + [word]
-            return "; did you mean \(words.joined(separator: " "))?"
-        }
-        let isNoun = former.path.count > path.count
-        return
-            "; did you mean \(isNoun ? Spellings.currentNoun(former.path[0]) : former.currentName)?"
+        return "; did you mean \(word)?"
     }
 }

@@ -26,7 +26,6 @@ enum Completion {
         var unique: [String] = []
         for word in next where !unique.contains(word) { unique.append(word) }
         guard let command = Command.named(before, in: commands) else { return unique }
-        if !unique.isEmpty, !last.hasPrefix("-") { return unique }
         if let previous = before.last, let flag = command.flag(previous), flag.value != nil {
             return flag.choices
         }

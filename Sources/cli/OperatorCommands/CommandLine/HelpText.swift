@@ -33,17 +33,12 @@ enum HelpText {
         """
     }
 
-    /// The help of a noun or a command. A former name gets the help of its successor.
+    /// The help of a noun or a command.
     static func page(_ words: [String]) -> String {
-        let noun = Spellings.currentNoun(words[0])
-        let verbs = CommandCatalog.all.filter {
-            $0.isListed && $0.path.count > 1 && $0.path[0] == noun
+        if let command = CommandCatalog.all.first(where: { $0.path == words }) {
+            return of(command)
         }
-        let name = CommandCatalog.all.first { $0.path == words }?.currentName
-        guard words.count > 1 || verbs.isEmpty,
-            let command = CommandCatalog.all.first(where: { $0.name == name })
-        else { return family(noun, verbs) }
-        return of(command)
+        return family(words[0], CommandCatalog.all.filter { $0.path[0] == words[0] })
     }
 
     private static func family(_ name: String, _ commands: [Command]) -> String {
@@ -66,7 +61,7 @@ enum HelpText {
         if !command.aliases.isEmpty {
             sections.append("Also available as: " + command.aliases.joined(separator: ", "))
         }
-        if !command.flags.isEmpty { sections.append("Flags:\n" + list(command.currentFlags)) }
+        if !command.flags.isEmpty { sections.append("Flags:\n" + list(command.flags)) }
         sections.append("Global flags:\n" + list(Command.globalFlags))
         let examples = command.examples.map(example)
         sections.append("Examples:\n" + examples.joined(separator: "\n"))

@@ -10,14 +10,13 @@ import Synchronization
 struct Invocation {
     let command: Command
     private(set) var positionals: [String] = []
-    private var flags: [String: [String]]
+    private var flags: [String: [String]] = [:]
     private static let warnings = Mutex<Set<String>>([])
 
     /// Parses `words`, the arguments and flags after the command's name. Throws a usage error if they do not match the
     /// command's declaration.
     init(_ command: Command, _ words: [String]) throws(Failure) {
         self.command = command
-        flags = command.impliedFlags.mapValues { [$0] }
         var rest = words[...]
         var flagsEnded = false
         while let word = rest.popFirst() {
@@ -137,8 +136,7 @@ struct Invocation {
     func requestTimeout() throws(Failure) -> Double { try seconds("request-timeout") ?? 5 }
 
     func usage(_ message: String) -> Failure {
-        let hint = positionals.isEmpty ? "" : command.strayArgumentHint.map { "\n" + $0 } ?? ""
-        return Failure(.usage, "\(message)\(hint)\nsee: kvctl \(command.currentName) --help")
+        Failure(.usage, "\(message)\nsee: kvctl \(command.name) --help")
     }
 
     private mutating func parseFlag(_ word: String, _ rest: inout ArraySlice<String>)
@@ -146,13 +144,15 @@ struct Invocation {
     {
         let parts = word.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
         guard let flag = command.flag(String(parts[0])) else {
-            let names = (command.currentFlags + Command.globalFlags).map { "--" + $0.name }
-            throw usage(
-                "unknown flag \(parts[0])" + Suggestion.text(for: String(parts[0]), in: names))
+            let names = (command.flags + Command.globalFlags).map { "--" + $0.name }
+            let hint =
+                FormerNames.advice(for: "\(command.name) \(parts[0])")
+                ?? Suggestion.text(for: String(parts[0]), in: names)
+            throw usage("unknown flag \(parts[0])\(hint)")
         }
         guard flag.value != nil else {
             guard parts.count == 1 else { throw usage("--\(flag.name) takes no value") }
-            flags[flag.replacedBy ?? flag.name, default: []].append("")
+            flags[flag.name, default: []].append("")
             return
         }
         let given =
@@ -167,7 +167,7 @@ struct Invocation {
                 "--\(flag.name) must be one of \(flag.choices.joined(separator: ", ")), not '\(value)'"
             )
         }
-        flags[flag.replacedBy ?? flag.name, default: []].append(value)
+        flags[flag.name, default: []].append(value)
     }
 }
 

@@ -24,8 +24,6 @@ enum ExitCode: Int32 {
 struct Failure: Error {
     var code: ExitCode
     var message: String
-    /// Whether the cause is the cluster's response that a table does not exist.
-    private(set) var isMissingTable = false
 
     init(_ code: ExitCode, _ message: String) {
         self.code = code
@@ -50,9 +48,7 @@ struct Failure: Error {
         case .malformed: code = .failure
         case .notFound: code = .refused
         case .newer: code = .newer
-        case .answered(let response):
-            code = Self.exitCode(of: response)
-            isMissingTable = response == .tableNotFound
+        case .answered(let response): code = Self.exitCode(of: response)
         }
     }
 

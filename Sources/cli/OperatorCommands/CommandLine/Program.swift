@@ -80,7 +80,7 @@ public struct Program {
     }
 
     private func run(_ words: [String]) throws(Failure) -> ExitCode {
-        if let command = command(words), !isUnknownVerb(words, of: command) {
+        if let command = command(words) {
             let invocation = try Invocation(command, Array(words.dropFirst(command.path.count)))
             if invocation.has("help") {
                 Terminal.data(HelpText.page(command.path))
@@ -97,6 +97,9 @@ public struct Program {
         if words.count == 1 || Command.globalFlag(words[1]) != nil {
             let text = HelpText.page([words[0]])
             guard words.contains("--help") || words.contains("-h") else {
+                if FormerNames.successors[words[0]] != nil {
+                    throw CommandHints.unknown(words, among: commands)
+                }
                 Terminal.say(text)
                 return .usage
             }
@@ -107,15 +110,4 @@ public struct Program {
     }
 
     private func command(_ words: [String]) -> Command? { Command.named(words, in: commands) }
-
-    /// Returns whether `words` select a subcommand that does not exist, as in `config typo`: `command` takes no
-    /// arguments and has subcommands, and its name is followed by a word that is not a flag.
-    private func isUnknownVerb(_ words: [String], of command: Command) -> Bool {
-        guard command.positionals.isEmpty, words.count > command.path.count,
-            !words[command.path.count].hasPrefix("-")
-        else { return false }
-        return commands.contains {
-            $0.path.count > command.path.count && $0.path.starts(with: command.path)
-        }
-    }
 }

@@ -2,7 +2,7 @@
 /// Add a new type to `families`, and a new noun to `HelpOverview.swift`.
 enum CommandCatalog {
     /// Every command under each of its names.
-    static let all = Spellings.expand(families.flatMap { $0 })
+    static let all = ShortForms.expand(families.flatMap { $0 })
 
     /// The commands, grouped by the type that declares them. Help and completion list a noun's verbs in this order.
     private static let families: [[Command]] = [

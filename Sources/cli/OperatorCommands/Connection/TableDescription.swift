@@ -12,14 +12,12 @@ struct TableDescription {
     let keepsConflicts: Bool
     /// Whether the table's partitioning, engine or `acks` differ from the defaults.
     let hasOptions: Bool
-    /// Whether the name is that of a paged hash, which the router describes like a table.
+    /// Whether the name is that of a paged hash, which a router of release 0.5 describes like a table.
     let isPagedHash: Bool
 
-    /// Asks `router` to describe the table `name`. Returns nil if there is no such table. A large (paged) hash counts
-    /// as a table only if `includesHashes` is set.
+    /// Asks `router` to describe the table `name`. Returns nil if there is no such table.
     init?(
-        of name: Bytes, at router: RouterConnection, deadline: Deadline,
-        includesHashes: Bool = false
+        of name: Bytes, at router: RouterConnection, deadline: Deadline
     ) throws(Failure) {
         let reply: RESPReply
         do throws(ClientError) {
@@ -29,7 +27,7 @@ struct TableDescription {
             return nil
         }
         try self.init(reply)
-        if isPagedHash, !includesHashes { return nil }
+        if isPagedHash { return nil }
     }
 
     /// Parses the reply to KV.DESCRIBE.

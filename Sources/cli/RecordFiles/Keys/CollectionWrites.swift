@@ -81,18 +81,6 @@ public enum CollectionWrites {
         return [[word("XSETID"), key, word("\(history.greatestUsedID)")] + options.map(word)]
     }
 
-    /// Returns the name of the Redis command that writes a value of `type`, in lowercase as COMMAND LIST reports it.
-    public static func commandName(for type: KeyType) -> String {
-        switch type {
-        case .string: "set"
-        case .hash: "hset"
-        case .list: "rpush"
-        case .set: "sadd"
-        case .sortedSet: "zadd"
-        case .stream: "xadd"
-        }
-    }
-
     /// Returns the Redis command that measures `key`: its number of elements, or its length in bytes if it is a string.
     public static func length(of key: Bytes, _ type: KeyType) -> [Bytes] {
         let name =

@@ -7,8 +7,7 @@ public enum ElementLimits {
     public static let memberBytesMax = 256 << 10
     /// The maximum size in bytes of a list element, and of a stream entry as stored.
     public static let elementBytesMax = 1_000_000
-    /// The maximum size in bytes of a hash field's name and value together. Before format version 7, `elementBytesMax`
-    /// applies instead.
+    /// The maximum size in bytes of a hash field's name and value together.
     public static let fieldBytesMax = Limits.valueBytesMax + (60 << 10)
 
     /// The most bytes in the name of a consumer group or consumer.
@@ -27,9 +26,8 @@ public enum ElementLimits {
     }
 
     /// Describes the size limit that `content` exceeds, such as "a member of more than N bytes", or returns nil. Hashes
-    /// are checked as paged hashes; tables and inline hashes have wider limits. `allowsLargeFields` means format
-    /// version 7.
-    public static func excess(in content: KeyEntry.Content, allowsLargeFields: Bool = true)
+    /// are checked as paged hashes; tables and inline hashes have wider limits.
+    public static func excess(in content: KeyEntry.Content)
         -> String?
     {
         func check(_ sizes: some Sequence<Int>, _ noun: String, _ limit: Int) -> String? {
@@ -42,7 +40,7 @@ public enum ElementLimits {
             check(fields.lazy.map(\.name.count), "a field name", memberBytesMax)
                 ?? check(
                     fields.lazy.map { $0.name.count + $0.value.count }, "a field",
-                    allowsLargeFields ? fieldBytesMax : elementBytesMax)
+                    fieldBytesMax)
                 ?? check(fields.lazy.map(\.value.count), "a field's value", Limits.valueBytesMax)
         case .list(let elements): check(elements.lazy.map(\.count), "an element", elementBytesMax)
         case .set(let members): check(members.lazy.map(\.count), "a member", memberBytesMax)

@@ -209,6 +209,13 @@ struct ApplyGuards {
     }
 
     private mutating func checkVersions() {
+        // The hosts' kvctl issues the join tokens, and must know the current names of its commands.
+        if situation.isBootstrap, situation.observed.build.formatVersion == nil {
+            refuse(
+                .version, nil,
+                "this kvctl cannot create a cluster of version \(situation.observed.build.version); use newer packages"
+            )
+        }
         for host in situation.reachable {
             let build = situation.observed.build
             guard let facts = situation.observed.hosts[host.name],

@@ -41,7 +41,7 @@ public struct ApplyObservation: Sendable {
 
     /// Returns the files, directories and units to inspect on the host `name` before planning.
     public static func query(_ name: String, _ topology: Topology) -> HostQuery {
-        let services = ManagedService.optionalUnits + SystemPackage.maskedByRelease4.map(\.unit)
+        let services = ManagedService.optionalUnits
         guard let host = topology.host(named: name) else { return HostQuery(units: services) }
         let desired = topology.desired(host)
         var query = HostQuery(topology, host)

@@ -127,8 +127,6 @@ public struct ApplyStep: Equatable, Sendable {
 public enum HostAction: Equatable, Sendable {
     case install([String], version: String)
     case installSystemPackages([String])
-    /// Unmasks the package's systemd unit, if an earlier `apply` masked it. A mask that someone else made stays.
-    case unmask(SystemPackage)
     case makeDirectory(String)
     /// Renames the data directory at this path to `PATH.removed-TIME`, so that a daemon that was removed from the
     /// cluster can join again empty.

@@ -392,8 +392,7 @@ public struct ApplyPlanner {
     private mutating func configureCluster() {
         stage = .cluster
         var wanted = topology.clusterSettings
-        if plan.completesCreation, situation.observed.build.formatVersion ?? .first >= .clusterNames
-        {
+        if plan.completesCreation {
             wanted["cluster.name"] = wanted["cluster.name"] ?? topology.name
         }
         // A restore brings the lost cluster's settings and users, which have not been observed.

@@ -34,8 +34,6 @@ extension ApplyStep {
         case .install(let names, let version):
             return .init("install", "install \(list(names)) \(version)")
         case .installSystemPackages(let names): return .init("install", "install \(list(names))")
-        case .unmask(let package):
-            return .init("unmask", "unmask \(package.unit), if an earlier apply masked it")
         case .makeDirectory(let path): return .init("createDirectory", "create \(path)")
         case .setAside(let path): return .init("setAside", "rename \(path) to \(path).removed-TIME")
         case .validate(let daemon, _):

@@ -34,12 +34,6 @@ struct HostPlanner {
         }
         let missing = desired.systemPackages.filter { facts.packages[$0] == nil }
         if !missing.isEmpty { actions.append(.installSystemPackages(missing)) }
-        for package in SystemPackage.maskedByRelease4
-        where desired.systemPackages.contains(package.name)
-            && facts.files[package.instanceUnitPath] == nil
-        {
-            setState(package.maskReviewedKey, "yes")
-        }
         for path in desired.directories {
             let found = facts.directories[path] ?? DirectoryFacts()
             // An empty directory of root is typically a new mount point.
@@ -129,7 +123,6 @@ struct HostPlanner {
     /// Plans to remove the files that `apply` deployed and the host no longer needs. Settings files and credentials
     /// stay with the data that they belong to, and locally edited files stay too.
     mutating func removeFiles(notIn desired: DesiredHost) {
-        removeOwnMasks()
         for (path, file) in facts.files.sorted(by: { $0.key < $1.key })
         where file.origin == .deployed && path.hasPrefix("/etc/") && !path.hasSuffix(".ini")
             && !path.hasPrefix(HostPaths.credentials) && path != desired.authorityPath
@@ -139,19 +132,6 @@ struct HostPlanner {
             actions.append(.removeFile(path))
         }
         reloadSystemd()
-    }
-
-    /// Plans to unmask the systemd units of the Prometheus and HAProxy packages, which release 0.4 masked when it
-    /// deployed its own instances. This happens only once per host.
-    private mutating func removeOwnMasks() {
-        for package in SystemPackage.maskedByRelease4
-        where facts.units[package.unit]?.isMasked == true
-            && facts.files[package.instanceUnitPath] != nil
-            && facts.state[package.maskReviewedKey] == nil
-        {
-            actions.append(.unmask(package))
-            setState(package.maskReviewedKey, "yes")
-        }
     }
 
     private mutating func mark(

@@ -124,8 +124,6 @@ extension ApplySituation {
             text =
                 "--restore-from creates a cluster, but these hosts belong to one; use empty hosts, or "
                 + "restore into a running cluster without tables with kvctl backup restore"
-        case (_, _?) where observed.build.formatVersion.map { $0 < .backupDestinations } == true:
-            text = "the packages of version \(observed.build) cannot restore a site; use newer ones"
         // The controllers would adopt the secret that `destroy` has kept for the backup.
         case (nil, let request?)
         where !request.hasRootSecret && topology.hasOwnCA

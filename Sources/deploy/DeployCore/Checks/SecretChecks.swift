@@ -1,7 +1,7 @@
 // Whether the operator's machine has the secrets that `apply` will read.
 
-/// An unusable secret of Alertmanager is a failure. Any other is only a note, because `cluster check` of release 0.4
-/// passes without those secrets, also with `--strict`, and scripts may run it on a machine that lacks them.
+/// An unusable secret of Alertmanager is a failure. Any other is only a note, because scripts may run `cluster check`,
+/// also with `--strict`, on a machine that lacks those secrets.
 enum SecretChecks {
     private static let remedy =
         "provide the secret on the machine that runs apply, or correct the reference"

@@ -38,14 +38,13 @@ extension Topology {
         return DaemonSettings(daemon.role, values: values.filter { !$0.value.isEmpty })
     }
 
-    /// Chooses between the setting `backup.destination` and the separate `backup.to` and `data-backup.to`, which are
-    /// all that release 0.3 knows (`supportsDestination` is false). A cluster keeps the form that its controllers'
-    /// settings files (`installed`) use, so that an upgrade changes no file and can be rolled back.
-    public mutating func chooseBackupSettings(supportsDestination: Bool, installed: [String]) {
+    /// Chooses between the setting `backup.destination` and the separate `backup.to` and `data-backup.to`. A
+    /// cluster keeps the form that its controllers' settings files (`installed`) use, so that an upgrade changes no file.
+    public mutating func chooseBackupSettings(installed: [String]) {
         let current = installed.compactMap { DaemonSettings(.controller, text: $0) }
         let isShared = current.contains { $0["backup.destination"] != nil }
         let isSeparate = current.contains { $0["data-backup.to"] != nil }
-        backup?.usesSeparateSettings = !isShared && (isSeparate || !supportsDestination)
+        backup?.usesSeparateSettings = !isShared && isSeparate
     }
 }
 

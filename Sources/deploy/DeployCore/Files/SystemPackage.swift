@@ -11,11 +11,6 @@ public struct SystemPackage: Equatable, Sendable {
 
     /// The systemd unit that the package itself ships. An installation from upstream may have a unit of the same name.
     public var unit: String { name + ".service" }
-    public var instanceUnitPath: String { "/etc/systemd/system/\(instanceUnit)" }
-
-    /// The key in a host's stored state which records that `apply` must no longer unmask `unit`. Release 0.4 masked the
-    /// units of the packages that it installed; once this key is set, any mask is someone else's.
-    var maskReviewedKey: String { "mask-reviewed.\(unit)" }
 
     static let prometheus = SystemPackage(
         name: "prometheus", instanceUnit: Topology.Prometheus.unit,
@@ -28,5 +23,4 @@ public struct SystemPackage: Equatable, Sendable {
         user: "haproxy")
 
     public static let all = [prometheus, alertmanager, haproxy]
-    static let maskedByRelease4 = [prometheus, haproxy]
 }

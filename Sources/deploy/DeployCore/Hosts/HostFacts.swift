@@ -100,7 +100,6 @@ public struct UnitFacts: Hashable, Sendable {
     /// systemd's `ActiveState`: `active`, `activating`, `inactive`, `failed` and others.
     public var activeState: String
     public var isEnabled: Bool
-    public var isMasked = false
     /// systemd's `InvocationID`, which changes with each start of the unit.
     public var invocationID = ""
     /// Automatic restarts since the last manual start.

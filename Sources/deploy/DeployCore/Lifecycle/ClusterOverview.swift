@@ -108,6 +108,9 @@ public struct ClusterOverview: Equatable, Sendable {
         var notes: [String] = []
         let commands = observed.topology.commands
         let stopped = observed.topology.stoppedHosts(among: observed.hosts)
+        if OfflineUpgrade.isUnfinished(on: observed.hosts) {
+            return ["an offline upgrade is unfinished; run it again"]
+        }
         if !stopped.isEmpty {
             notes.append("\(commands.line("start")) will start \(stopped.joined(separator: ", "))")
         }

@@ -1,5 +1,5 @@
-// The steps of `kvctl cluster stop`, `start` and `destroy`. Each can be repeated, and planning again after any of them
-// yields the remaining work.
+// The steps of `kvctl cluster stop`, `start`, `destroy` and `upgrade --offline`. Each can be repeated, and planning
+// again after any of them yields the remaining work.
 
 public struct LifecyclePlan: Equatable, Sendable {
     public var steps: [LifecycleStep] = []
@@ -68,6 +68,9 @@ public enum LifecycleStep: Equatable, Sendable {
     case awaitCatchUp([RolloutTarget])
     case endMaintenance([RolloutTarget])
     case awaitHealth
+    case install(version: String, hosts: [String])
+    /// Writes the daemons' `offlineUpgradeDropIn`, which takes effect at their next start.
+    case allowOfflineUpgrade([RolloutTarget])
     case deleteBackup(destination: String, clusterID: String, hosts: [String])
     case deleteData([DataDirectory])
     case removeFiles([Files])
@@ -111,6 +114,12 @@ extension LifecycleStep {
         case .endMaintenance(let nodes):
             perHost("endMaintenance", "end the maintenance of", nodes.map { ($0.host, $0.name) })
         case .awaitHealth: whole("wait", "wait until it is healthy")
+        case .install(let version, let hosts):
+            perHost("install", "install", hosts.map { ($0, version) })
+        case .allowOfflineUpgrade(let daemons):
+            perHost(
+                "allowOfflineUpgrade", "set upgrade.offline for", daemons.map { ($0.host, $0.name) }
+            )
         case .deleteBackup(let destination, _, _):
             whole("deleteBackup", "DELETE this cluster's backup in \(destination)")
         case .deleteData(let directories):
@@ -122,9 +131,10 @@ extension LifecycleStep {
         }
     }
 
-    /// The equivalent rollout steps of `drain`, `awaitCatchUp` and `endMaintenance`. Empty for all other steps.
+    /// The equivalent rollout steps of `install`, `drain`, `awaitCatchUp` and `endMaintenance`. Empty for all other steps.
     public var rolloutSteps: [RolloutStep] {
         switch self {
+        case .install(_, let hosts): [.perform(.install(hosts: hosts))]
         case .drain(let running, let nodes):
             RestartSequence.drain(running, maintenance: nodes, marking: [])
         case .awaitCatchUp(let nodes): nodes.map { .awaitRecovery($0) }
@@ -175,10 +185,10 @@ public struct ObservedCluster: Sendable {
 }
 
 extension Topology {
-    /// The `kvctl` subcommands that bring the configured backups up to date, spelled so that release 0.3 accepts them
-    /// too.
+    /// The `kvctl` subcommands that bring the configured backups up to date.
     public var backupCommands: [String] {
-        [("data-backup.to", "data-backup now"), ("backup.to", "backup now")].filter { setting, _ in
+        [("data-backup.to", "backup now --scope data"), ("backup.to", "backup now")].filter {
+            setting, _ in
             backup != nil || daemons(.controller).contains { $0.daemon.setting(setting) != nil }
         }.map(\.1)
     }

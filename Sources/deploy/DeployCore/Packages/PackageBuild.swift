@@ -112,11 +112,11 @@ public struct PackageBuild: Hashable, Sendable, CustomStringConvertible {
         release.lexicographicallyPrecedes(other.release)
     }
 
-    /// The highest format version that the build is known to read. It is nil before 0.3, whose packages restart daemons
-    /// on installation.
+    /// The highest format version that the build is known to read. It is nil for a release that cannot
+    /// run at `FormatVersion.lowest`.
     public var formatVersion: FormatVersion? {
         let releases: [([Int], FormatVersion)] = [
-            ([0, 3], .fifth), ([0, 4], .sixth), ([0, 5], .seventh), ([0, 6], .eighth),
+            ([0, 5], .seventh), ([0, 6], .eighth),
         ]
         return releases.last { !release.lexicographicallyPrecedes($0.0) }?.1
     }
@@ -131,6 +131,15 @@ extension HostFacts {
 }
 
 extension Topology {
+    /// Returns the names of the hosts that have been set up, but do not have `build` installed.
+    public func hosts(lacking build: PackageBuild, among observed: [String: HostFacts]) -> [String]
+    {
+        hosts.filter { host in
+            guard let facts = observed[host.name], facts.hasPackages else { return false }
+            return !build.isInstalled(packageNames(on: facts), on: facts)
+        }.map(\.name)
+    }
+
     /// Returns the Rangekeeper packages to install together on a host: all that are installed there, and all that the
     /// topology requires there, which an interrupted dpkg may have left unconfigured.
     public func packageNames(on facts: HostFacts?) -> [String] {

@@ -46,11 +46,14 @@ public struct FormatFacts: Equatable, Sendable {
         self.finalized = finalized
         self.mayAdvance = mayAdvance
     }
+
+    /// Whether the daemons of this release can join the cluster.
+    var isSupported: Bool { finalized >= FormatVersion.lowest.rawValue }
 }
 
 public enum VersionChange {
     /// Returns the build that a rollback would restore after an upgrade to `target`. Throws for a downgrade, or a
-    /// version before 0.3. An unfinished upgrade keeps its recorded rollback point, even for a new target.
+    /// target before 0.5. An unfinished upgrade keeps its recorded rollback point, even for a new target.
     public static func checkUpgrade(
         to target: PackageBuild, hosts: [String: HostFacts],
         commands: ClusterCommands = ClusterCommands()
@@ -58,7 +61,7 @@ public enum VersionChange {
         throws(DeployError) -> RollbackPoint?
     {
         let builds = installed(hosts)
-        for build in builds + [target] { _ = try formatVersion(of: build) }
+        _ = try formatVersion(of: target)
         let recorded = RollbackPoint.latest(on: hosts)
         if let newer = builds.last, target.isOlder(than: newer) {
             throw DeployError(
@@ -77,6 +80,35 @@ public enum VersionChange {
             previous != recorded?.build
         else { return recorded }
         return RollbackPoint(build: previous, sequence: (recorded?.sequence ?? 0) + 1)
+    }
+
+    /// Throws unless the cluster can be upgraded while it runs. `format` is nil if no controller is active. The
+    /// installed releases then decide, and a daemon that finds an older store refuses it without changing it.
+    public static func checkRollingUpgrade(
+        hosts: [String: HostFacts], format: FormatFacts?,
+        commands: ClusterCommands = ClusterCommands()
+    ) throws(DeployError) {
+        let offline = commands.line("upgrade", flags: ["--offline"])
+        guard !OfflineUpgrade.isUnfinished(on: hosts) else {
+            throw DeployError(
+                .refused, "an offline upgrade is unfinished; to continue it, run: \(offline)")
+        }
+        let cause: String
+        if let format {
+            guard !format.isSupported else { return }
+            cause = "the cluster uses format version \(format.finalized)"
+        } else if let old = installed(hosts).first(where: { $0.formatVersion == nil }) {
+            cause = "version \(old.version) is installed"
+        } else {
+            return
+        }
+        throw DeployError(
+            .refused,
+            """
+            \(cause), and a rolling upgrade needs format version \(FormatVersion.lowest.rawValue). Nothing was changed.
+            without downtime: upgrade to release 0.5 with its own kvctl, and finalize that upgrade (kvctl upgrade finalize)
+            with downtime and no rollback: \(offline)
+            """)
     }
 
     /// Throws if the hosts cannot safely return to `target`. `format` is nil if no controller is active.
@@ -153,7 +185,7 @@ public enum VersionChange {
         guard let version = build.formatVersion else {
             throw DeployError(
                 .refused,
-                "version \(build.version) predates 0.3; follow the manual steps in docs/operate/upgrade.md"
+                "version \(build.version) predates 0.5, the oldest release that this kvctl installs"
             )
         }
         return version

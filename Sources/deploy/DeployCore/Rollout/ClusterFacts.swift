@@ -87,7 +87,7 @@ public struct ClusterFacts: Hashable, Sendable {
     public var groups: [Group] = []
     /// The names of the connected routers.
     public var routers: [String] = []
-    /// Routers that are down or stopped. A 0.3 controller does not track them.
+    /// Routers that are down or stopped.
     public var absentRouters: [String] = []
     /// The addresses of the daemons' admin endpoints, by role and name.
     public var adminAddresses: [DaemonRole: [String: String]] = [:]

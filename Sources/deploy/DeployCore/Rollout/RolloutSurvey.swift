@@ -54,10 +54,7 @@ struct RolloutSurvey {
             (reboot, isResumed) = (progress, progress.isResumed)
             wanted = all.filter { progress.pending.contains($0.host) }
         case .upgrade(let build), .rollback(let build):
-            installs = topology.hosts.filter { host in
-                guard let facts = hosts[host.name], facts.hasPackages else { return false }
-                return !build.isInstalled(topology.packageNames(on: facts), on: facts)
-            }.map(\.name)
+            installs = topology.hosts(lacking: build, among: hosts)
             wanted = all.filter {
                 installs.contains($0.host) || isMarked($0) || unit($0)?.runsReplacedBinary == true
             }

@@ -1,7 +1,7 @@
 /// Decides whether a cluster keeps serving while some daemons restart.
 ///
-/// The controller makes a similar check when a node enters maintenance, but cannot replace this one. It may be as
-/// old as 0.3, and it judges one node at the present time, whereas a plan asks about several nodes and assumes that
+/// The controller makes a similar check when a node enters maintenance, but cannot replace this one. It judges
+/// one node at the present time, whereas a plan asks about several nodes and assumes that
 /// impaired ones have recovered.
 public enum Tolerance {
     public enum Obstacle: Equatable, Sendable, CustomStringConvertible {

@@ -1,4 +1,4 @@
-// Request counts and latencies from the routers' metrics, which are the same in 0.3 and later.
+// Request counts and latencies from the routers' metrics.
 
 import KVBase
 

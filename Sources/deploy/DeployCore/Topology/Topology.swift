@@ -79,7 +79,7 @@ public struct Topology: Equatable, Sendable {
         /// on the hosts is left unchanged.
         public var credentials: SecretSource?
         public var key: SecretSource?
-        /// Whether the daemons get release 0.3's separate settings for the metadata and data backups, instead of
+        /// Whether the daemons get separate settings for the metadata and data backups, instead of
         /// `backup.destination`; see `chooseBackupSettings`.
         var usesSeparateSettings = false
 

@@ -34,10 +34,7 @@ public struct ClusterSurvey {
         var members: [InstalledCluster.Member] = []
         members += status.controllers.map { .init(.controller, name: $0.name, addresses: [$0.rpc]) }
         members += status.nodes.map { .init(.node, name: $0.name, addresses: [$0.rpc]) }
-        // A 0.3 controller knows only the connected routers.
-        let routers =
-            status.routerMembers?.map { ($0.name, [$0.resp, $0.admin]) }
-            ?? status.routers.map { ($0.name, [$0.resp, $0.admin]) }
+        let routers = (status.routerMembers ?? []).map { ($0.name, [$0.resp, $0.admin]) }
         members += routers.map { .init(.router, name: $0, addresses: $1) }
         var settings: [String: String] = [:]
         for setting in try calls.call("config list")["settings"].elements

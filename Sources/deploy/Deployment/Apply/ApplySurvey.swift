@@ -6,7 +6,7 @@ import KVBase
 import TextDecoding
 
 struct ApplySurvey {
-    /// The topology, with the backup settings that the cluster's version understands.
+    /// The topology, with the backup settings in the form that the hosts already have.
     private(set) var topology: Topology
     private(set) var observed: ApplyObservation
     /// The calls to the cluster, which also reach controllers that were removed from the topology file.
@@ -35,20 +35,13 @@ struct ApplySurvey {
         try inspectHosts()
         calls = ClusterCalls(
             topology, fleet, formerControllers: inventory.controllerAddresses)
-        var format = build.formatVersion
         if observed.runsController {
             observed.cluster = try fleet.progress.activity("cluster", "inspecting") {
                 [calls] () throws(DeployError) in
                 try calls.configuration()
             }
         }
-        if observed.cluster != nil, topology.backup != nil {
-            format = FormatVersion(
-                rawValue: .init(
-                    clamping: try calls.view("upgrade status", as: UpgradeView.self).level))
-        }
         self.topology.chooseBackupSettings(
-            supportsDestination: format.map { $0 >= .backupDestinations } ?? false,
             installed: topology.daemons(.controller).compactMap {
                 observed.hosts[$0.name]?.files[$1.settingsPath]?.text
             })
@@ -137,7 +130,7 @@ extension ClusterCalls {
     }
 
     func authority() throws(DeployError) -> String {
-        try call("certs authority")["authorities"].elements.map { $0["certificate"].text }
+        try call("certs ca")["authorities"].elements.map { $0["certificate"].text }
             .map { $0.hasSuffix("\n") ? $0 : $0 + "\n" }.joined()
     }
 }

@@ -48,7 +48,7 @@ struct ClusterActions {
         case .awaitDaemons(let daemons): _ = try awaitConnection(of: daemons)
         case .issueToken(let daemon, let host):
             let reply = try membership.call(
-                "join-token", flags: ["--role", daemon.role.rawValue, "--name", daemon.name])
+                "join-token create", flags: ["--role", daemon.role.rawValue, "--name", daemon.name])
             try fleet.session(host).writeSecret(
                 daemon.joinTokenPath, Bytes((reply["token"].text + "\n").utf8))
         case .rollingRestart: try restartMarked()

@@ -14,7 +14,6 @@ struct HostActions: Sendable {
             try request.packages.install(names, on: session, progress: progress)
         case .installSystemPackages(let names):
             try SystemPackages(session: session).install(names)
-        case .unmask(let package): try SystemPackages(session: session).removeOwnMask(of: package)
         case .makeDirectory(let path) where path == topology.backup?.directory:
             try session.makeBackupDirectory(path)
         case .makeDirectory(let path):

@@ -1,9 +1,6 @@
-// Adds and removes members of a cluster, with commands that release 0.3 has too.
-
 import AdminAPI
 import DeployCore
 import KVBase
-import OperatorClient
 
 /// Adds members to a cluster and removes them. It polls long operations, because a kvctl command that waited on a host
 /// would keep that host's deployment lock after the operator has interrupted the run.
@@ -12,8 +9,8 @@ struct Membership {
     private static let patience = Nanoseconds.seconds(30)
     private static let drainTime = Nanoseconds.seconds(86_400)
     private static let defaultWeight = 10
-    /// kvctl's exit codes for a usage error and a refusal. Release 0.3 exits with `usage` for a command that it lacks.
-    private static let (usage, refused) = (2, 7)
+    /// kvctl's exit code for a refusal.
+    private static let refused = 7
 
     private let calls: ClusterCalls
     private let progress: HostProgress
@@ -75,14 +72,13 @@ struct Membership {
             (reply) throws(DeployError) in
             // A daemon that never joined has nothing to revoke.
             guard reply.status == Self.refused else { return false }
-            return try !calls.call("certs")["certificates"].elements.contains {
+            return try !calls.call("certs list")["certificates"].elements.contains {
                 $0["kind"].text == role.rawValue && $0["name"].text == name && $0["state"] == "good"
             }
         }
     }
 
-    /// Throws if a dry run shows that the other nodes cannot take the replicas of the nodes `names`. Release 0.3 has no
-    /// dry run, so there the problem shows only during the drain.
+    /// Throws if a dry run shows that the other nodes cannot take the replicas of the nodes `names`.
     func checkDecommission(_ names: [String]) throws(DeployError) {
         let reply = try calls.reply("node decommission", names, flags: ["--dry-run"])
         if reply.status == Self.refused { throw reply.error }
@@ -91,13 +87,8 @@ struct Membership {
     func decommission(_ names: [String]) throws(DeployError) {
         let nodes = try calls.facts().nodes.filter { names.contains($0.name) }
         guard !nodes.isEmpty else { return }
-        if try plan(decommissionOf: nodes.map(\.name))["durable"] == .bool(true) {
-            return try runOperation(decommissioning: nodes.map(\.name))
-        }
-        // Dead nodes go first, because their groups already lack redundancy.
-        let ordered = nodes.filter { !$0.isLive } + nodes.filter(\.isLive)
-        var decommission = LegacyDecommission(self)
-        try decommission.run(ordered.map(\.name))
+        try call("node decommission", nodes.map(\.name), flags: ["--dry-run"], awaitsMembers: true)
+        try runOperation(decommissioning: nodes.map(\.name))
     }
 
     private func runOperation(decommissioning names: [String]) throws(DeployError) {
@@ -126,7 +117,7 @@ struct Membership {
         }
         guard let node = try calls.facts().node(name) else { return }
         if node.weight == 0 { try call("node weight", [name, "\(Self.defaultWeight)"]) }
-        try call("drain", [name], flags: ["--end"], awaitsMembers: true) {
+        try call("node drain", [name], flags: ["--end"], awaitsMembers: true) {
             (_) throws(DeployError) in
             try calls.facts().node(name)?.state != "draining"
         }
@@ -137,16 +128,28 @@ struct Membership {
     func changeSpare(_ name: String, to isSpare: Bool) throws(DeployError) {
         if isSpare {
             try checkDecommission([name])
-            var decommission = LegacyDecommission(self)
-            try decommission.drain(name)
+            try drain(name)
         }
         try setSpare(name, to: isSpare)
     }
 
-    /// Returns the output of `kvctl node decommission --dry-run`, or JSON null if kvctl is too old to have the command.
-    private func plan(decommissionOf names: [String]) throws(DeployError) -> JSONValue {
-        try call("node decommission", names, flags: ["--dry-run"], awaitsMembers: true) {
-            $0.status == Self.usage
+    private func drain(_ name: String) throws(DeployError) {
+        var drain = NodeDrain(name)
+        try progress.wait(atMost: Self.drainTime) { () throws(DeployError) in
+            // The operations are read first: if one ends in between, the count shows its result.
+            let operations = try runningOperations()
+            let replicas = try calls.facts().node(name)?.replicas ?? 0
+            return try drain.advance(operations, replicas: replicas) { () throws(DeployError) in
+                let reply = try calls.reply("node drain", [name], flags: ["--no-wait"])
+                return reply.status == 0 ? nil : reply.error
+            }
+        }
+    }
+
+    private func setSpare(_ name: String, to isSpare: Bool) throws(DeployError) {
+        try call("node spare", [name], flags: isSpare ? [] : ["--end"], awaitsMembers: true) {
+            (_) throws(DeployError) in
+            try (calls.facts().node(name)?.state == "spare") == isSpare
         }
     }
 
@@ -175,53 +178,4 @@ struct Membership {
             !$0.finished && $0.step != "proposed"
         }
     }
-}
-
-extension Membership: DecommissionClient {
-    typealias Failure = DeployError
-
-    func nodes() throws(DeployError) -> [LeavingNode] {
-        try calls.facts().nodes.map {
-            LeavingNode(name: $0.name, weight: $0.weight, state: $0.state)
-        }
-    }
-
-    func setWeight(of name: String, to weight: Int) throws(DeployError) {
-        try call("node weight", [name, "\(weight)"])
-    }
-
-    func setSpare(_ name: String, to isSpare: Bool) throws(DeployError) {
-        try call("node spare", [name], flags: isSpare ? [] : ["--end"], awaitsMembers: true) {
-            (_) throws(DeployError) in
-            try (calls.facts().node(name)?.state == "spare") == isSpare
-        }
-    }
-
-    func check(_ names: [String]) throws(DeployError) { _ = try plan(decommissionOf: names) }
-
-    func inspect(_ name: String) throws(DeployError) -> (operations: [OperationView], replicas: Int)
-    {
-        (try runningOperations(), try calls.facts().node(name)?.replicas ?? 0)
-    }
-
-    func startDrain(_ name: String) throws(DeployError) -> Result<OperationView?, DeployError> {
-        let reply = try calls.reply("drain", [name], flags: ["--no-wait"])
-        return reply.status == 0 ? .success(nil) : .failure(reply.error)
-    }
-
-    func follow(drainOf name: String, _ step: () throws(DeployError) -> DrainWait?)
-        throws(DeployError)
-    {
-        try progress.wait(atMost: Self.drainTime) { () throws(DeployError) in try step()?.text }
-    }
-
-    /// Progress messages are dropped, because the step of the plan already says what is happening.
-    func log(_ message: String) {}
-    func warn(_ message: String) { progress.record(message) }
-}
-
-extension DeployError: DecommissionFailure {
-    public init(failed message: String) { self.init(.failed, message) }
-
-    public var isRefusal: Bool { kind == .refused }
 }

@@ -48,26 +48,4 @@ struct SystemPackages {
             fi
             """)
     }
-
-    /// Unmasks the package's systemd unit if release 0.4 masked it. That release left no record, so file times decide:
-    /// the mask must date from after the host's first deployment, and from before the package's installation and the
-    /// unit of the cluster's instance.
-    ///
-    /// The mask kept Debian from recording the unit as disabled, so this also runs `update-state`. Otherwise the
-    /// package's next upgrade would enable the unit.
-    func removeOwnMask(of package: SystemPackage) throws(DeployError) {
-        try session.require(
-            "unmask \(package.unit)",
-            """
-            mask=/etc/systemd/system/\(package.unit)
-            [ "$(readlink "$mask")" = /dev/null ] || exit 0
-            masked=$(stat -c %Y "$mask") deployed=$(stat -c %W "$RK_STATE")
-            ((0 < deployed && deployed <= masked)) || exit 0
-            for later in /var/lib/dpkg/info/\(package.name).list "$RK_STATE"/files\(package.instanceUnitPath); do
-                [ -f "$later" ] && ((masked <= $(stat -c %Y "$later"))) || exit 0
-            done
-            DPKG_MAINTSCRIPT_PACKAGE=\(package.name) deb-systemd-helper update-state \(package.unit)
-            systemctl -q unmask -- \(package.unit)
-            """, timeout: .seconds(120))
-    }
 }

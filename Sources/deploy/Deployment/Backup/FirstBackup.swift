@@ -15,7 +15,7 @@ struct FirstBackup {
     /// destination is unusable.
     func run(diagnose: () throws(DeployError) -> Void) throws(DeployError) {
         var isDiagnosed = false
-        var commands = ["data-backup now", "backup now"][...]
+        var commands = ["backup now --scope data", "backup now"][...]
         while let command = commands.first {
             do throws(DeployError) {
                 try progress.wait(atMost: Self.patience) { () throws(DeployError) in
@@ -36,7 +36,9 @@ struct FirstBackup {
 
     /// Whether the nodes are uploading their first copy of the tables without errors. That can take hours.
     private var isCopying: Bool {
-        guard let status = try? calls.view("data-backup status", as: DataBackupStatusView.self)
+        guard
+            let status = try? calls.view(
+                "backup status --scope data", as: DataBackupStatusView.self)
         else { return false }
         return status.groups.contains { $0.pagesDue > 0 } && status.nodesWithout.isEmpty
             && status.problem.isEmpty && status.nodes.allSatisfy(\.problem.isEmpty)

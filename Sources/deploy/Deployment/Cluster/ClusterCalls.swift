@@ -4,7 +4,7 @@ import KVBase
 import OperatorClient
 import Synchronization
 
-/// Calls the cluster by running kvctl, possibly as old as 0.3, on a controller's host. This needs
+/// Calls the cluster by running kvctl, possibly of the previous release, on a controller's host. This needs
 /// no login, and no route besides SSH.
 ///
 /// A call moves on to the next host if its outcome is unknown, so it must be safe to repeat.

@@ -1,4 +1,4 @@
-// Reads facts about a cluster, using only commands and pages that 0.3 has too.
+// Reads facts about a cluster, using only commands and pages that the previous release has too.
 
 import AdminAPI
 import DeployCore
@@ -25,7 +25,7 @@ extension ClusterCalls {
         try view("security status", as: SecurityView.self).mode == "require"
     }
 
-    func format() throws(DeployError) -> FormatFacts {
+    public func format() throws(DeployError) -> FormatFacts {
         let upgrade = try view("upgrade status", as: UpgradeView.self)
         return FormatFacts(
             finalized: upgrade.level, mayAdvance: !["held", "done"].contains(upgrade.phase))

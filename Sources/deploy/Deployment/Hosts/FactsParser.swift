@@ -84,7 +84,6 @@ struct FactsParser {
 
     private static func unit(_ fields: [String]) -> UnitFacts {
         var unit = UnitFacts(activeState: fields[1], isEnabled: fields[2] == "enabled")
-        unit.isMasked = fields[2] == "masked"
         unit.invocationID = fields[3]
         unit.restarts = Int(fields[4]) ?? 0
         unit.runsReplacedBinary = fields[5] == "yes"

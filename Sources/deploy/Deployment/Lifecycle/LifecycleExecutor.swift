@@ -16,18 +16,20 @@ public struct LifecycleExecutor {
     public private(set) var kept: [String] = []
 
     private let topology: Topology
+    private let hosts: [String: HostFacts]
     private let fleet: Fleet
     private let calls: ClusterCalls
     private let request: RolloutRequest
     private let deleteFromBucket: BucketDeletion?
     private var previousRepair: String?
 
-    /// `request` supplies the time limits, and whether downtime is allowed.
+    /// `request` supplies the time limits, whether downtime is allowed, and the build to install.
     public init(
         _ survey: LifecycleSurvey, _ request: RolloutRequest, deleteFromBucket: BucketDeletion?
     ) {
         (topology, fleet, calls) = (survey.topology, survey.fleet, survey.calls)
         (self.request, self.deleteFromBucket) = (request, deleteFromBucket)
+        hosts = survey.hosts
         previousRepair = RepairPause.previousValue(on: survey.hosts)
     }
 
@@ -60,10 +62,18 @@ public struct LifecycleExecutor {
                     UnitAction(change),
                     services.filter { $0.host == session.name }.flatMap(\.service.units))
             }
-        case .drain, .awaitCatchUp, .endMaintenance:
+        case .install, .drain, .awaitCatchUp, .endMaintenance:
             let plan = RolloutPlan(steps: step.rolloutSteps, request, topology)
-            if let stop = RolloutExecutor(topology, fleet, calls).run(plan, hosts: [:]) {
+            if let stop = RolloutExecutor(topology, fleet, calls).run(plan, hosts: hosts) {
                 throw stop.error
+            }
+        case .allowOfflineUpgrade(let daemons):
+            try onHosts(of: step) { (session) throws(DeployError) in
+                for target in daemons where target.host == session.name {
+                    let file = target.daemon.offlineUpgradeDropIn
+                    try session.writeFile(file.path, Bytes(file.content.utf8))
+                }
+                try session.reloadSystemd()
             }
         case .backUp(let isRequired): try backUp(title, isRequired: isRequired)
         case .pauseRepair(let hosts):

@@ -1,13 +1,13 @@
 import DeployCore
 import KVBase
 
-/// Observes the hosts and the cluster for `status`, `stop`, `start` and `destroy`, and calls their planners. It changes
-/// nothing.
+/// Observes the hosts and the cluster for `status`, `stop`, `start`, `destroy` and `upgrade --offline`, and calls their
+/// planners. It changes nothing.
 public struct LifecycleSurvey {
     let topology: Topology
     let fleet: Fleet
-    private(set) var hosts: [String: HostFacts] = [:]
-    private(set) var calls: ClusterCalls
+    public private(set) var hosts: [String: HostFacts] = [:]
+    public private(set) var calls: ClusterCalls
     /// The error of each host that could not be reached or inspected, by host name.
     public private(set) var failures: [String: DeployError] = [:]
 
@@ -45,6 +45,23 @@ public struct LifecycleSurvey {
         try require(names)
         try Inventory.requireOneCluster(topology, hosts)
         return try StartPlanner.plan(hosts: names, observe(), omitsMembers: omissions != nil)
+    }
+
+    /// Plans `kvctl cluster upgrade --offline`. Unlike a rolling upgrade, it must not leave out any host of the
+    /// cluster, whose daemons could not rejoin.
+    public func planOfflineUpgrade(to build: PackageBuild) throws(DeployError) -> LifecyclePlan {
+        try require(topology.hosts.map(\.name))
+        try Inventory.requireOneCluster(topology, hosts)
+        if let omissions {
+            throw DeployError(.refused, "\(omissions); an offline upgrade needs all hosts")
+        }
+        let observed = observe()
+        let isActive = observed.cluster != nil
+        let plan = try OfflineUpgrade.plan(
+            to: build, observed, format: isActive ? try? calls.format() : nil)
+        let isSecure = (isActive ? try? calls.requiresAuthentication() : nil) ?? topology.isSecure
+        if !plan.steps.isEmpty, !isSecure { try topology.requireOpenDaemons(among: hosts) }
+        return plan
     }
 
     /// Plans `kvctl cluster destroy`. First connects to the hosts that the inventory lists but the topology file lacks,

@@ -7,6 +7,7 @@ public struct PackageChange: Sendable {
     private static let holdKey = "hold"
 
     public let goal: RolloutRequest.Goal
+    public var build: PackageBuild { packages.build }
     private let packages: PackageSet
     private let hosts: [String: HostFacts]
     private var rollbackPoint: RollbackPoint?
@@ -49,13 +50,27 @@ public struct PackageChange: Sendable {
             allowsDowntime: allowsDowntime, commands: commands)
     }
 
-    /// Prepares all hosts before any restart, so that nothing fails halfway: copies the packages, fetches dependencies
-    /// and validates the settings. Then records the rollback point or, for a rollback, holds back finalization.
+    /// Stages the packages for a rollout. Then records the rollback point or, for a rollback, holds back finalization.
     public func prepare(
         _ plan: RolloutPlan, _ topology: Topology, _ fleet: Fleet, _ calls: ClusterCalls
     ) throws(DeployError) {
+        try stage(
+            on: plan.installs, for: plan.stages.flatMap { $0.batches.joined() }, topology, fleet)
+        if plan.request.isRollback, !plan.stages.isEmpty {
+            try preventFinalization(plan.request, fleet, calls)
+        }
+        if let rollbackPoint, !plan.installs.isEmpty { try keep(rollbackPoint, topology, fleet) }
+    }
+
+    /// Prepares the hosts `installs` before any daemon stops, so that nothing fails halfway: copies the packages,
+    /// fetches dependencies and validates the settings of `daemons`.
+    public func stage(
+        on installs: [String], for daemons: [RolloutTarget], _ topology: Topology, _ fleet: Fleet
+    )
+        throws(DeployError)
+    {
         do throws(DeployError) {
-            try fleet.all(plan.installs) { (session) throws(DeployError) in
+            try fleet.all(installs) { (session) throws(DeployError) in
                 let names = topology.packageNames(on: hosts[session.name])
                 try fleet.progress.step(session.name, "preparing \(packages.version)") {
                     () throws(DeployError) in
@@ -70,17 +85,12 @@ public struct PackageChange: Sendable {
                 error.message
                     + "\nnothing was installed; --packages DIR selects other package files")
         }
-        try fleet.all(plan.installs) { (session) throws(DeployError) in
-            for target in plan.stages.flatMap({ $0.batches.joined() })
-            where target.host == session.name {
+        try fleet.all(installs) { (session) throws(DeployError) in
+            for target in daemons where target.host == session.name {
                 let build = hosts[session.name].map(packages.build.variant) ?? packages.build
                 try session.checkSettings(of: target.daemon, against: build)
             }
         }
-        if plan.request.isRollback, !plan.stages.isEmpty {
-            try preventFinalization(plan.request, fleet, calls)
-        }
-        if let rollbackPoint, !plan.installs.isEmpty { try keep(rollbackPoint, topology, fleet) }
     }
 
     /// Lets the cluster finalize its format version again, by resetting `upgrade.hold` if a rollback has set it. Call

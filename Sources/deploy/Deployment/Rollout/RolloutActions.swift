@@ -50,7 +50,7 @@ struct RolloutActions: Sendable {
         case .endMaintenance(let node):
             try calls.call("node maintenance", [node.name], flags: ["--end"])
         case .transferLeader(let group, let node):
-            try calls.call("transfer", ["\(group)", node.name])
+            try calls.call("group transfer-leader", ["\(group)", node.name])
         case .reboot(let names):
             try fleet.all(names) { (session) throws(DeployError) in try session.reboot() }
         case .start(let host, let units):

@@ -23,7 +23,7 @@ struct ApplyModel {
     var down: Set<String> = []
     var cluster: ClusterConfiguration?
     var options = ApplyOptions(admin: "anna")
-    var version = "0.4.0"
+    var version = "0.5.0"
     var secretDigest = "first"
     private(set) var violations: [String] = []
     private(set) var excluded: Set<String> = []
@@ -53,7 +53,7 @@ struct ApplyModel {
                 name: "db\(number)", address: "10.0.0.\(number)", zone: "zone-\(number)",
                 daemons: roles.map { .init(role: $0, name: $0.defaultName(onHost: "db\(number)")) })
         }
-        var topology = Topology(name: "shop", packages: .version("0.4.0"), hosts: hosts)
+        var topology = Topology(name: "shop", packages: .version("0.5.0"), hosts: hosts)
         topology.declinesBackup = true
         return topology
     }
@@ -201,7 +201,6 @@ struct ApplyModel {
         switch action {
         case .install(let names, _), .installSystemPackages(let names):
             for name in names { self[host].facts.packages[name] = version }
-        case .unmask(let package): self[host].facts.units[package.unit]?.isMasked = false
         case .makeDirectory(let path):
             self[host].facts.directories[path] = DirectoryFacts(exists: true)
         case .setAside(let path):

@@ -202,7 +202,13 @@ struct ApplyPlannerTests {
     }
 
     @Test mutating func anotherVersionIsLeftToUpgrade() {
-        model.version = "0.4.1"
+        model.version = "0.5.1"
+        #expect(refusals(topology) == [.version])
+    }
+
+    @Test mutating func noClusterIsCreatedFromUnsupportedPackages() {
+        model = ApplyModel()
+        model.version = "0.4.0"
         #expect(refusals(topology) == [.version])
     }
 }

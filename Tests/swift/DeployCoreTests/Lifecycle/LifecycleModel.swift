@@ -14,6 +14,11 @@ struct LifecycleModel {
     /// The replicas that an active controller could have replaced.
     private(set) var exposed: Set<String> = []
 
+    /// The nodes and controllers that have raised their stores, by starting new packages with `upgrade.offline`.
+    private(set) var raised: Set<String> = []
+    /// Whether old and new packages have ever run at the same time, or a running host's packages were replaced.
+    private(set) var hasMixedVersions = false
+
     init() {
         topology.prometheus = .init(host: "db4")
         topology.backup = .init(destination: "/mnt/backup")
@@ -107,9 +112,20 @@ struct LifecycleModel {
         return try DestroyPlanner.plan(request, observed, records)
     }
 
+    mutating func install(_ version: String, on names: [String]) {
+        for name in names {
+            for package in PackageBuild.packageNames { hosts[name]?.packages[package] = version }
+            hosts[name]?.state[PackageBuild.stateKey] = version
+        }
+    }
+
     mutating func run(_ plan: LifecyclePlan, limit: Int = .max) {
         for step in plan.steps.prefix(limit) {
             perform(step)
+            let versions = topology.rolloutTargets.filter(runs).map {
+                hosts[$0.host]?.state[PackageBuild.stateKey]
+            }
+            if Set(versions).count > 1 { hasMixedVersions = true }
             // Repair needs a majority of the group to copy from.
             guard let cluster, !isRepairPaused, cluster.nodes.count(where: \.isLive) >= 2 else {
                 continue
@@ -126,8 +142,21 @@ struct LifecycleModel {
                 hosts[value.host]?.state[value.key] = value.value
                 if value.key == Inventory.stateKey { records.inventories[value.host] = nil }
             }
+        case .install(let version, let names):
+            if topology.rolloutTargets.contains(where: runs) { hasMixedVersions = true }
+            install(version, on: names)
+        case .allowOfflineUpgrade(let daemons):
+            for target in daemons {
+                let file = target.daemon.offlineUpgradeDropIn
+                hosts[target.host]?.files[file.path] = FileFacts(text: file.content)
+            }
         case .units(let change, let services):
             for item in services {
+                if change == .start, let daemon = item.daemon,
+                    hosts[item.host]?.files[daemon.offlineUpgradeDropIn.path] != nil
+                {
+                    raised.insert(daemon.name)
+                }
                 for unit in item.service.units {
                     switch change {
                     case .enable, .disable:

@@ -14,8 +14,8 @@ struct RolloutModel {
         var starts = 0
     }
 
-    static let old = PackageBuild(version: "0.3.0")!
-    static let new = PackageBuild(version: "0.4.0")!
+    static let old = PackageBuild(version: "0.5.0")!
+    static let new = PackageBuild(version: "0.6.0")!
 
     let topology: Topology
     let targets: [RolloutTarget]

@@ -89,7 +89,7 @@ struct RolloutTests {
             var model = RolloutModel(seed: 2)
             model.defect = defect
             #expect(throws: RolloutStop.self) { try model.run(upgrade) }
-            let fixed = PackageBuild(version: "0.4.1")!
+            let fixed = PackageBuild(version: "0.6.1")!
             try model.run(Self.watched(.upgrade(fixed)))
             #expect(model.violations == [] && model.runs(fixed) && model.isClean)
         }

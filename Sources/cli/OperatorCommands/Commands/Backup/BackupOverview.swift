@@ -14,7 +14,7 @@ struct BackupOverview {
         do throws(Failure) {
             data = try cluster.call(API.DataBackupStatus())
         } catch {
-            // Release 0.1 does not know the call.
+            // The data backup is not configured.
             guard [.refused, .usage].contains(error.code) else { throw error }
             data = nil
         }

@@ -2,7 +2,7 @@ import AdminAPI
 import OperatorClient
 
 /// Selects whether a command covers the metadata backup, the data backup or both. If they have separate destinations,
-/// the default is the metadata alone: existing scripts also run a `data-backup` command, and the controller refuses a
+/// the default is the metadata alone: existing scripts run a second command for the data, and the controller refuses a
 /// second operation of the same kind.
 struct BackupScope {
     enum Coverage: String, CaseIterable { case all, metadata, data }

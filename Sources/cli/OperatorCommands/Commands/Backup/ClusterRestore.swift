@@ -69,7 +69,7 @@ struct ClusterRestore {
         } catch {
             let problem =
                 "cannot read the metadata backup (users, revocations, settings): \(error.message)"
-            guard acceptsLoss, !invocation.has("data") else { throw Failure(error.code, problem) }
+            guard acceptsLoss else { throw Failure(error.code, problem) }
             metadataProblem = problem
             return
         }
@@ -131,15 +131,6 @@ struct ClusterRestore {
             throw Failure(
                 error.code, "\(error.message)\nnothing was changed; the command can be repeated")
         }
-        guard plan.source == request.from ?? "" else {
-            throw Failure(
-                .refused, "the controller is too old to restore from a separate source: upgrade it")
-        }
-        if invocation.has("data") {
-            // As in 0.3, a table that exists does not keep the others from being restored.
-            let present = Set(plan.present)
-            plan.problems.removeAll { present.contains($0.name) }
-        }
         if let metadataProblem {
             plan.problems.append(BackupFindingView(name: "metadata", problem: metadataProblem))
         } else if inherited == nil {
@@ -161,9 +152,9 @@ struct ClusterRestore {
 
     /// Returns whether to leave users, quotas and settings unchanged because an earlier attempt restored them (it does
     /// so before any table). Restoring them again would undo later changes, such as the removal of a user. Always false
-    /// with `--reapply-metadata` or `--data`.
+    /// with `--reapply-metadata`.
     private func keepsMetadata(_ plan: ClusterRestoreView) -> Bool {
-        guard !invocation.has("data"), !invocation.has("reapply-metadata") else { return false }
+        guard !invocation.has("reapply-metadata") else { return false }
         return !plan.running.isEmpty || !Set(plan.present).isSubset(of: plan.problems.map(\.name))
     }
 
@@ -241,9 +232,7 @@ struct ClusterRestore {
     }
 
     private func exitCode(_ plan: ClusterRestoreView) -> ExitCode {
-        // Scripts for 0.3 rely on these codes.
-        if invocation.has("data") { return plan.present.isEmpty ? .ok : .refused }
-        return plan.problems.isEmpty ? .ok : .unhealthy
+        plan.problems.isEmpty ? .ok : .unhealthy
     }
 
     private func report(

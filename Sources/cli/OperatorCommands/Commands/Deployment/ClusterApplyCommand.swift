@@ -22,7 +22,6 @@ enum ClusterApplyCommand {
         flags: [
             DeploymentFlags.dryRun, .yes, PasswordInput.flag,
             .toggle("overwrite", "replace files that were edited on the hosts"),
-            .toggle("revert", "has no effect: an earlier file is applied like any other"),
             .option(
                 "remove", "WHAT,...",
                 "allow these removals: hosts, backup, monitoring; default: none"),

@@ -14,10 +14,15 @@ enum RolloutCommands {
                 Installs the packages that FILE (default: cluster.yaml) names. Leaders are moved before each
                 restart, and the next one waits for catch-up. If health, errors or p99 get worse after the
                 first host, it stops and offers the rollback. Run it again to continue after an interruption.
+                A cluster that release 0.5 has not finalized needs --offline, which cannot be rolled back.
                 """,
-            positionals: [DeploymentFlags.file], flags: packageFlags + watchFlags + rolloutFlags,
+            positionals: [DeploymentFlags.file],
+            flags: packageFlags + [
+                .toggle("offline", "stop the whole cluster, install, and start it again")
+            ] + watchFlags + rolloutFlags,
             examples: [
                 "cluster upgrade", "cluster upgrade shop.yaml --packages ./new --watch 5m --yes",
+                "cluster upgrade --offline --dry-run",
             ],
             run: { (invocation) throws(Failure) in try RolloutCommand(.upgrade, invocation).run() }),
         Command(
@@ -95,6 +100,10 @@ struct RolloutCommand {
             !invocation.has("packages") || !invocation.has("to"),
             "--packages and --to exclude each other")
         try invocation.reject(["context"], DeploymentFlags.fileSelectsCluster)
+        if invocation.has("offline") {
+            try invocation.reject(
+                ["watch", "max-p99", "allow-downtime"], "does not apply to --offline")
+        }
         (self.verb, self.invocation) = (verb, invocation)
         topology = try Topology(invocation)
         source =
@@ -130,6 +139,12 @@ struct RolloutCommand {
             try deploying(fleet.lock(command: verb.rawValue, controllers: controllers))
         }
         if verb == .rollback { reportUnreachableHosts(of: fleet, controllers: controllers) }
+        if invocation.has("offline") {
+            return try OfflineUpgradeCommand(
+                invocation: invocation, topology: topology, fleet: fleet
+            )
+            .run(source ?? topology.packages, limits: request)
+        }
         return try run(on: fleet, isConfirmed: invocation.has("yes"))
     }
 
@@ -158,6 +173,11 @@ struct RolloutCommand {
         if let warning = Inventory.omissions(from: topology, hosts) { invocation.warn(warning) }
         if verb == .reboot { try requireAnotherMachine(hosts) }
         let change = try deploying(packageChange(hosts, calls))
+        if verb == .upgrade {
+            try deploying(
+                VersionChange.checkRollingUpgrade(
+                    hosts: hosts, format: try? calls.format(), commands: topology.commands))
+        }
         var request = request
         request.goal = change?.goal ?? request.goal
         let plan = try deploying(executor.plan(request, hosts: hosts))

@@ -37,12 +37,8 @@ struct RolloutReport {
             }
             if let format { lines += [format, "to roll back: \(rollbackCommand)"] }
         }
-        if let build = plan.request.build,
-            (try? PackageSet(topology.packages))?.build.matches(build) != true
-        {
-            lines.append(
-                "\(invocation.topologyPath) names other packages; update it before the next kvctl cluster apply"
-            )
+        if let build = plan.request.build {
+            lines += invocation.packageReminder(topology, after: build)
         }
         invocation.output.print(document(hasChanges ? "completed" : "unchanged")) {
             _ in lines
@@ -112,5 +108,15 @@ struct RolloutReport {
             "stages": .array(stages), "warnings": .texts(plan.warnings), "stop": reason ?? .null,
             "rollback": .text(verb == .upgrade ? rollbackCommand : nil),
         ])
+    }
+}
+
+extension Invocation {
+    /// Returns a line for the operator if the topology file does not name `build`, which the hosts now run.
+    func packageReminder(_ topology: Topology, after build: PackageBuild) -> [String] {
+        guard (try? PackageSet(topology.packages))?.build.matches(build) != true else { return [] }
+        return [
+            "\(topologyPath) names other packages; update it before the next kvctl cluster apply"
+        ]
     }
 }

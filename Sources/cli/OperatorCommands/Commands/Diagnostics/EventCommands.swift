@@ -68,9 +68,6 @@ enum EventCommands {
         return try invocation.output.show(
             QuerySubject.restrict(request, invocation), from: Cluster(invocation)
         ) { events, palette in
-            if request.words != nil, events.words == nil {
-                Terminal.say("the controller is too old for --search: showing all entries")
-            }
             if events.omitted > 0 {
                 Terminal.say(
                     "\(Quantity.grouped(events.omitted)) earlier entries omitted: see --limit")

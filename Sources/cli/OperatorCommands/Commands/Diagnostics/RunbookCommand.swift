@@ -119,10 +119,7 @@ enum RunbookCommand {
         let line = TextTable.plain(block.text)
         let comment = block.comment.map { "  # \($0)" } ?? ""
         let words = block.words ?? []
-        // An older controller's runbooks use former command names, so the check uses the current name.
-        guard let command = Command.named(words, in: CommandCatalog.all),
-            isReadOnly(command.currentWords + words.dropFirst(command.path.count))
-        else {
+        guard let command = Command.named(words, in: CommandCatalog.all), isReadOnly(words) else {
             return Terminal.data("(not run) \(line)\(comment)")
         }
         Terminal.data(palette.strong("$ \(line)") + comment)

@@ -40,28 +40,14 @@ enum HeatCommand {
         run: heat)
 
     private static func heat(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        try PagedHashFallback.report(on: invocation.argument(0), invocation) {
-            (name) throws(Failure) in
-            try showHeat(of: name, invocation)
-        }
-    }
-
-    private static func showHeat(of table: String?, _ invocation: Invocation) throws(Failure)
-        -> ExitCode
-    {
         let span = try QueryWindow(invocation, limitMax: 1_000)
         var request = API.Heat(since: span.since, until: span.until, limit: span.limit)
-        (request.table, request.by) = (table, invocation.string("by"))
+        (request.table, request.by) = (invocation.argument(0), invocation.string("by"))
         (request.node, request.name) = (invocation.string("node"), invocation.string("client"))
         if !invocation.wantsJSON {
             request.columns = HeatReport.columns(namesTables: request.table == nil)
         }
         let view = try Cluster(invocation).call(request)
-        // An older controller ignores arguments that it does not know.
-        for (flag, applied) in [("node", view.node), ("client", view.client)]
-        where invocation.has(flag) && applied == nil {
-            throw Failure(.refused, "the active controller does not support --\(flag); upgrade it")
-        }
         return invocation.output.print(view) { HeatReport($0, table: request.table).lines($1) }
     }
 }

@@ -12,7 +12,7 @@ enum DecommissionCommand {
             Checks that the remaining nodes can hold all replicas, sets the weight of the given nodes
             to 0 so that none of them receives a replica, and drains them one at a time, dead nodes
             first. Then stop each node and run: kvctl node remove NODE
-            If it is interrupted, run it again; from format version 7 the controller continues meanwhile.
+            If it is interrupted, run it again; the controller continues meanwhile.
             To use a node again: kvctl node weight NODE 10, and if drained, kvctl node drain NODE --end
             Writes to sloppy tables that only a dead node has are lost.
             Asks for confirmation. Without a terminal, --yes is required.
@@ -21,7 +21,7 @@ enum DecommissionCommand {
         flags: [
             .toggle("dry-run", "only run the check and show the expected moves"),
             .toggle("yes", "skip the confirmation prompt"),
-            .toggle("no-wait", "return once the operation has started (format version 7)"),
+            .toggle("no-wait", "return once the operation has started"),
         ],
         examples: [
             "node decommission node-2 node-3 --dry-run --dir /tmp/rk",
@@ -33,7 +33,7 @@ enum DecommissionCommand {
         let cluster = try Cluster(invocation)
         let plan = try cluster.callOutlastingElection(
             API.CheckDecommission(nodes: invocation.positionals))
-        let overlapping = plan.durable == true ? try overlapping(plan.nodes, cluster) : []
+        let overlapping = try overlapping(plan.nodes, cluster)
         if let paused = overlapping.first(where: \.paused) {
             throw Failure(
                 .refused,
@@ -49,29 +49,22 @@ enum DecommissionCommand {
             }
             return .ok
         }
-        guard plan.durable == true || !invocation.has("no-wait") else {
-            throw Failure(.refused, "--no-wait needs format version 7: see kvctl upgrade status")
-        }
         for line in lines(plan.body, Palette(invocation)) { Terminal.say(line) }
         let names = plan.nodes
         try invocation.confirmation.require(
             "all replicas will be moved off \(names.joined(separator: ", "))", word: "decommission")
-        if plan.durable == true {
-            for earlier in overlapping where !invocation.has("no-wait") {
-                _ = try OperationWatch(cluster, earlier.id).run()
-            }
-            let started = try cluster.callOutlastingElection(API.Decommission(nodes: names)).started
-            guard let started, !invocation.has("no-wait") else {
-                return OperationLauncher(invocation).report(started)
-            }
-            let end = try OperationWatch(cluster, started.id).run()
-            // The operation fails only if a drain stays refused.
-            if end.knownStep == .failed { throw Failure(.refused, end.outcome) }
-            guard end.knownStep == .done else {
-                throw Failure(.failure, "operation \(started.id) \(end.step): \(end.outcome)")
-            }
-        } else {
-            try DirectDecommissionClient(cluster: cluster).decommission(names)
+        for earlier in overlapping where !invocation.has("no-wait") {
+            _ = try OperationWatch(cluster, earlier.id).run()
+        }
+        let started = try cluster.callOutlastingElection(API.Decommission(nodes: names)).started
+        guard let started, !invocation.has("no-wait") else {
+            return OperationLauncher(invocation).report(started)
+        }
+        let end = try OperationWatch(cluster, started.id).run()
+        // The operation fails only if a drain stays refused.
+        if end.knownStep == .failed { throw Failure(.refused, end.outcome) }
+        guard end.knownStep == .done else {
+            throw Failure(.failure, "operation \(started.id) \(end.step): \(end.outcome)")
         }
         try report(names, cluster, invocation.output)
         return .ok

@@ -7,7 +7,7 @@ enum NodeLinksCommand {
         summary: "show round-trip times, packet loss and interruptions between nodes",
         details: """
             Prints a matrix with a row per sender, or all links from and to NODE. Loss covers
-            about 30 seconds, and interruptions 5 minutes. Needs format version 7.
+            about 30 seconds, and interruptions 5 minutes.
             """,
         positionals: [Positional(name: "NODE", isRequired: false, kind: .node)],
         examples: ["node links --dir /tmp/rk", "node links node-2 --dir /tmp/rk -o json"],
@@ -28,7 +28,7 @@ struct LinkTables {
 
     func lines(asMatrix: Bool) -> [String] {
         guard !view.links.isEmpty else {
-            return ["no links are measured: that needs two running nodes and format version 7"]
+            return ["no links are measured: that needs two running nodes"]
         }
         var lines = (asMatrix ? matrix() : list()).lines(palette)
         if view.omittedNodes > 0 {

@@ -73,21 +73,7 @@ enum ShardCommands {
         }
         request.to = try target(invocation, words: ["new", "none"])
         request.copy = forcesCopy(invocation)
-        return try PagedHashFallback.onTable(invocation.positionals[0], invocation) {
-            () throws(Failure) in
-            try OperationLauncher(invocation).startOrPlan(request)
-        } orHash: {
-            skipSplit(ofHash: invocation.positionals[0], invocation)
-        }
-    }
-
-    /// Reports that `name` is a Redis hash rather than a table, and so cannot be split. Returns success, so that a
-    /// script can continue without the split.
-    private static func skipSplit(ofHash name: String, _ invocation: Invocation) -> ExitCode {
-        Terminal.say(
-            "kvctl: nothing was split: '\(name)' is a hash in \(Table.keyspace), which stays in one"
-                + " shard; to shard its data, export it and import it into a table")
-        return OperationLauncher(invocation).report(nil)
+        return try OperationLauncher(invocation).startOrPlan(request)
     }
 
     private static func move(_ invocation: Invocation) throws(Failure) -> ExitCode {
@@ -103,8 +89,7 @@ enum ShardCommands {
             API.Merge(shard: shard, copy: forcesCopy(invocation)))
     }
 
-    /// Returns true if `--copy` was given. Otherwise returns nil rather than false, which omits the argument, because
-    /// older controllers do not know it.
+    /// Returns true if `--copy` was given. Otherwise returns nil, which omits the argument.
     private static func forcesCopy(_ invocation: Invocation) -> Bool? {
         invocation.has("copy") ? true : nil
     }

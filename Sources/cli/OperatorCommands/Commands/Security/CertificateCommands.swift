@@ -90,15 +90,6 @@ enum CertificateCommands {
             run: rotate),
     ]
 
-    /// Adds the flag `--revoke NUMBER` to the command under the former name of `join-token create`.
-    static func addTokenRevocation(to command: inout Command) {
-        command.flags.append(.option("revoke", "NUMBER", "revoke an unused token"))
-        command.run = { (invocation) throws(Failure) in
-            guard let number = invocation.string("revoke") else { return try makeToken(invocation) }
-            return try revokeToken(number, invocation)
-        }
-    }
-
     private static func revokeToken(
         _ text: String, _ invocation: Invocation
     ) throws(Failure) -> ExitCode {

@@ -60,7 +60,7 @@ enum QuotaCommands {
         try cluster.call(
             API.SetQuota(
                 kind: kind, name: name, requests: invocation.string("requests"),
-                bytes: bytes.map(SizeText.portable)))
+                bytes: bytes))
         let quota = try cluster.call(API.ListQuotas()).elements(\.quotas, "quotas").first {
             $0.kind == kind && $0.name == name
         }

@@ -19,7 +19,7 @@ enum UpgradeCommands {
             examples: ["upgrade status --dir /tmp/rk", "upgrade status --dir /tmp/rk -o json"],
             run: { (invocation) throws(Failure) in
                 return invocation.output.print(
-                    try upgradeStatus(Cluster(invocation)), UpgradeReport.lines)
+                    try Cluster(invocation).call(API.UpgradeStatus()), UpgradeReport.lines)
             }),
         Command(
             path: ["upgrade", "finalize"],
@@ -45,25 +45,11 @@ enum UpgradeCommands {
             run: holdUpgrade),
     ]
 
-    private static func upgradeStatus(_ cluster: Cluster) throws(Failure) -> APIReply<UpgradeView> {
-        do throws(Failure) {
-            return try cluster.call(API.UpgradeStatus())
-        } catch {
-            guard LegacyText.isUnknownVerb(error.message, API.UpgradeStatus.endpoint.verb) else {
-                throw error
-            }
-            throw Failure(
-                .refused,
-                "the active controller runs version 0.1: upgrade the controllers "
-                    + "next, the active one last (kvctl controller list)")
-        }
-    }
-
     /// Finalizes, one after the other, every format version that all daemons support.
     private static func finishUpgrade(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let cluster = try Cluster(invocation)
         let names = invocation.list("without")
-        var status = try upgradeStatus(cluster)
+        var status = try cluster.call(API.UpgradeStatus())
         var isFirst = true
         while let next = status.next.value,
             isFirst || isSupportedByAll(status.body, next, without: names)
@@ -107,7 +93,7 @@ enum UpgradeCommands {
 
     private static func holdUpgrade(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let cluster = try Cluster(invocation)
-        let before = try upgradeStatus(cluster).level
+        let before = try cluster.call(API.UpgradeStatus()).level
         try cluster.call(
             API.SetSetting(name: "upgrade.hold", value: invocation.has("end") ? "default" : "on"))
         let status = try wait(cluster, "is still being finalized") {
@@ -134,7 +120,7 @@ enum UpgradeCommands {
         let deadline = Deadline(seconds: 30)
         let signals = SignalWatch()
         while true {
-            let status = try upgradeStatus(cluster)
+            let status = try cluster.call(API.UpgradeStatus())
             if isDone(status.body) { return status }
             let isInterrupted = signals.waitForStop(milliseconds: 100)
             guard isInterrupted || deadline.hasPassed else { continue }

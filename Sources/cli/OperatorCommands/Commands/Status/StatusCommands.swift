@@ -127,11 +127,10 @@ enum StatusCommands {
     }
 
     private static func shards(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        try PagedHashFallback.report(on: invocation.argument(0), invocation) {
-            (name) throws(Failure) in
-            try invocation.output.show(API.ListShards(table: name), from: Cluster(invocation)) {
-                StatusReport.shards($0.shards, $1)
-            }
+        try invocation.output.show(
+            API.ListShards(table: invocation.argument(0)), from: Cluster(invocation)
+        ) {
+            StatusReport.shards($0.shards, $1)
         }
     }
 }

@@ -44,7 +44,7 @@ enum DatabaseCommands {
     private static func listDatabases(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let cluster = try Cluster(invocation)
         var databases = try DatabaseView.all(in: cluster)
-        // A controller of an earlier release lacks the call.
+        // The list is useful without them.
         let verdicts = (try? cluster.call(API.CheckSharding()))?.databases ?? []
         for index in databases.indices {
             databases[index].sharding = verdicts.first { $0.database == databases[index].number }

@@ -23,7 +23,7 @@ struct MissingTable {
             return
         }
         let table = try TableDescription(
-            of: Bytes(name.utf8), at: router, deadline: deadline, includesHashes: true)
+            of: Bytes(name.utf8), at: router, deadline: deadline)
         guard table == nil, let type = try query("TYPE", name).text, type != "hash" else {
             return nil
         }

@@ -24,7 +24,7 @@ enum ShardingNotes {
             return "\(share(view)) of \(requests) \(period) would fail if it were sharded: "
                 + commands.joined(separator: ", ")
         default:
-            return "no router has reported its traffic yet; routers do so from format version 7"
+            return "no router has reported its traffic yet"
         }
     }
 

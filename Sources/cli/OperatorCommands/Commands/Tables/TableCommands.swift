@@ -117,33 +117,18 @@ enum TableCommands {
             sloppy: invocation.has("sloppy") ? true : nil, weak: invocation.has("weak") ? true : nil
         )
         let result = try Cluster(invocation).call(request)
-        // Older controllers ignore arguments that they do not know.
-        if request.acks != nil, result.table.acks.isEmpty {
-            throw Failure(
-                .refused,
-                "the controller runs an earlier version and created '\(name)' without "
-                    + "--acks: drop it, and upgrade the controllers first")
-        }
         if isQuorum, result.table.quorum == nil {
-            throw Failure(
-                .refused,
-                invocation.has("if-not-exists")
-                    ? "'\(name)' is not a quorum table: it already existed, or the controller runs an earlier version"
-                    : "the controller runs an earlier version and created '\(name)' as a "
-                        + "leader-based table: drop it, and upgrade the controllers first")
+            throw Failure(.refused, "'\(name)' already exists, and is not a quorum table")
         }
         return invocation.output.print(result) { StatusReport.tables([$0.table], $1) }
     }
 
     private static func describeTable(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        try PagedHashFallback.report(on: invocation.positionals[0], invocation) {
-            (name) throws(Failure) in
-            try invocation.output.show(
-                API.DescribeTable(name: name ?? ""), from: Cluster(invocation)
-            ) {
-                StatusReport.tables([$0], $1) + StatusReport.transactions(of: $0) + [""]
-                    + StatusReport.shards($0.shards.elements, $1)
-            }
+        try invocation.output.show(
+            API.DescribeTable(name: invocation.positionals[0]), from: Cluster(invocation)
+        ) {
+            StatusReport.tables([$0], $1) + StatusReport.transactions(of: $0) + [""]
+                + StatusReport.shards($0.shards.elements, $1)
         }
     }
 
@@ -158,21 +143,6 @@ enum TableCommands {
 
     private static func dropTable(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let name = invocation.positionals[0]
-        return try PagedHashFallback.onTable(name, invocation) { () throws(Failure) in
-            try TableDrop.run(table: name, describedAs: "table '\(name)'", invocation)
-        } orHash: { () throws(Failure) in
-            try dropHash(name, invocation)
-        }
-    }
-
-    private static func dropHash(_ name: String, _ invocation: Invocation) throws(Failure)
-        -> ExitCode
-    {
-        try invocation.confirmation.require(
-            "dropping hash '\(name)' deletes all its fields", word: name)
-        let cluster = try Cluster(invocation)
-        let router = try cluster.router()
-        try cluster.call(redis("KV.DROP", name), at: router)
-        return invocation.output.acknowledge("dropped hash '\(name)'")
+        return try TableDrop.run(table: name, describedAs: "table '\(name)'", invocation)
     }
 }

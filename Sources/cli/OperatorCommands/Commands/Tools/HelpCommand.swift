@@ -5,7 +5,7 @@ enum HelpCommand {
     static let command = Command(
         path: ["help"], summary: "list commands, or show the help of one",
         details:
-            "With -o json, prints every command with its arguments, flags and examples, including former names.",
+            "With -o json, prints every command with its arguments, flags and examples.",
         positionals: [
             Positional(name: "NOUN", isRequired: false),
             Positional(name: "VERB", isRequired: false),
@@ -29,11 +29,11 @@ enum HelpCommand {
 
 extension Command {
     fileprivate var json: JSONValue {
-        let otherNames = aliases + Spellings.formerSpellings(of: currentName).filter { $0 != name }
-        return [
+        [
             "name": .string(name), "summary": .string(summary),
-            "aliases": .texts(otherNames),
-            "replacedBy": replacedBy == nil ? .null : .string(currentWords.joined(separator: " ")),
+            "aliases": .texts(aliases),
+            // Scripts read this key to skip former names.
+            "replacedBy": .null,
             "arguments": .array(
                 positionals.map { argument in
                     [
@@ -53,7 +53,7 @@ extension Flag {
             "name": .string(name), "short": short.map { .string(String($0)) } ?? .null,
             "value": .text(value),
             "choices": .texts(choices), "summary": .string(help),
-            "replacedBy": .text(replacedBy),
+            "replacedBy": .null,
         ]
     }
 }

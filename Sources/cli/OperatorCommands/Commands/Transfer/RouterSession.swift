@@ -130,8 +130,7 @@ final class RouterSession {
         let results = try call { (router) throws(ClientError) in
             try queueAndDiscard([write], router)
         }
-        // Other errors say nothing about permissions, which are checked first: a transaction refuses KV.CREATE, and
-        // at format version 1 a queued write is always `UNAVAILABLE`.
+        // Other errors say nothing about permissions, which are checked first: a transaction refuses KV.CREATE.
         for case .success(.error(let message)) in results
         where message.prefix(while: { $0 != " " }) == "NOPERM" {
             return message

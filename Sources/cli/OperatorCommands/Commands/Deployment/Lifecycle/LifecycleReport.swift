@@ -29,7 +29,7 @@ struct LifecycleReport {
         switch verb {
         case .stop:
             lines.append("stopped \(subject)")
-            if descriptions.contains(where: { $0.action == "maintenance" }) {
+            if plan.descriptions.contains(where: { $0.action == "maintenance" }) {
                 let time = Quantity.duration(seconds: Double(maintenance.count) / 1e9)
                 lines.append(
                     "repair waits \(time) for the nodes; repeat the command with --for to change that"
@@ -57,7 +57,6 @@ struct LifecycleReport {
     }
 
     private var subject: String { hosts.isEmpty ? topology.name : hosts.joined(separator: ", ") }
-    private var descriptions: [LifecycleStep.Description] { plan.steps.flatMap(\.descriptions) }
     private var warnings: [String] { plan.warnings.map { "warning: \($0)" } }
     private var kept: [String] { plan.kept.isEmpty ? [] : ["kept:"] + plan.kept.map { "  " + $0 } }
 
@@ -90,22 +89,32 @@ struct LifecycleReport {
     }
 
     private func planLines(_ palette: Palette) -> [String] {
-        [palette.strong("plan: \(verb) \(subject)")]
-            + descriptions.map { "  \($0.host ?? "cluster"): \($0.text)" } + warnings
+        [palette.strong("plan: \(verb) \(subject)")] + plan.lines + warnings
     }
 
     private func document(_ outcome: String, _ error: DeployError? = nil) -> JSONValue {
         .object([
             "name": .text(topology.name), "outcome": .text(outcome),
-            "steps": .array(
-                descriptions.map {
-                    .object([
-                        "action": .text($0.action), "host": .text($0.host),
-                        "message": .text($0.text),
-                    ])
-                }),
+            "steps": plan.json,
             "warnings": .texts(plan.warnings), "kept": .texts(plan.kept),
             "unreachable": .texts(plan.unreachable), "error": .text(error?.description),
         ])
+    }
+}
+
+extension LifecyclePlan {
+    fileprivate var descriptions: [LifecycleStep.Description] { steps.flatMap(\.descriptions) }
+
+    /// The steps as the lines of a printed plan.
+    var lines: [String] { descriptions.map { "  \($0.host ?? "cluster"): \($0.text)" } }
+
+    /// The steps as a JSON array.
+    var json: JSONValue {
+        .array(
+            descriptions.map {
+                .object([
+                    "action": .text($0.action), "host": .text($0.host), "message": .text($0.text),
+                ])
+            })
     }
 }

@@ -134,33 +134,13 @@ final class KeyLoader {
         guard !key.withUnsafeBytes(ReservedKey.isReserved) else {
             throw Failure(key: key, DatabaseError.reservedKey.message)
         }
-        let type = write.entry.content.type
-        guard try connection.supports(type) else {
-            throw Failure(
-                key: key, "the routers do not support the type \(type.rawValue); upgrade them")
-        }
-        if !write.entry.groups.isEmpty, try !connection.hasConsumerGroups() {
-            throw Failure(
-                key: key, "its consumer groups need format version 7; see kvctl upgrade status")
-        }
-        // Otherwise, a hash without a TTL in database 0 becomes a table as it grows.
-        if ElementLimits.exceedsRecord(write.entry), try !connection.hasLargeHashes(),
-            !connection.database.hasTables || write.entry.expires != nil
-                || !key.withUnsafeBytes(Limits.isValidTableName)
-        {
-            throw Failure(
-                key: key,
-                "the routers limit such a hash to \(Limits.valueBytesMax) bytes; upgrade them")
-        }
-        // A hash that fits one record stays inline if a field is too large for a page.
-        if case .hash = write.entry.content,
+        // A hash that fits one record stays inline if a field is too large for a page. In database 0, the key may
+        // be a table, whose fields may have longer names.
+        if case .hash = write.entry.content, !connection.database.hasTables,
             write.entry.hasMore || ElementLimits.exceedsRecord(write.entry),
-            let excess = try connection.pageLimit(exceededBy: write.entry.content)
+            let excess = ElementLimits.excess(in: write.entry.content)
         {
-            throw Failure(
-                key: key,
-                "it has \(excess), the limit at the cluster's format version; see kvctl upgrade status"
-            )
+            throw Failure(key: key, "it has \(excess)")
         }
         guard !write.isTable || connection.database.hasTables else {
             throw Failure(

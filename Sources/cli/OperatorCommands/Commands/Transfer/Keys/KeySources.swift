@@ -12,9 +12,6 @@ enum KeyItem {
     case omitted(table: String)
     /// A key that cannot be read because its type belongs to a Redis module. No `entry` is emitted for it.
     case foreign(key: Bytes, type: String)
-    /// Reports that the stream `key`, which is emitted next, has consumer groups that are left out because
-    /// `LiveKeys.readsGroups` is false.
-    case consumerGroups(key: Bytes)
     /// Cancels the key whose first parts were just emitted, because it cannot be copied. Occurs only in a dry run.
     case withdrawn
 }

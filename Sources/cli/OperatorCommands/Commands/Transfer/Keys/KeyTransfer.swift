@@ -159,8 +159,6 @@ struct KeyTransfer {
                 pass.omitted.append(table)
             case .foreign(let key, let type):
                 throw Failure(key: key, "this kvctl does not know the type \(type)")
-            case .consumerGroups(let key):
-                throw Failure(key: key, "its consumer groups need format version 7")
             case .withdrawn: withdraw()
             }
         }

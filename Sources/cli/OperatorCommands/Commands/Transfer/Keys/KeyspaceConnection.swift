@@ -174,46 +174,12 @@ final class KeyspaceConnection: KeyServer {
         return known
     }
 
-    /// Returns whether the routers support `type`. Earlier releases have only strings and hashes.
-    func supports(_ type: KeyType) throws(Failure) -> Bool {
-        if type == .string || type == .hash { return true }
-        return try commandNames().contains(CollectionWrites.commandName(for: type))
-    }
-
-    /// Returns whether the routers can store a hash larger than one record. It checks for lists, which came in the same
-    /// release.
-    func hasLargeHashes() throws(Failure) -> Bool { try supports(.list) }
-
-    /// Returns whether the cluster allows the larger hash fields of format version 7. It checks for XINFO, which
-    /// routers list from that version on.
-    func hasLargeFields() throws(Failure) -> Bool { try commandNames().contains("xinfo") }
-
     /// Estimates the bytes that `key` takes. Returns 0 if it is missing.
     func size(of key: Bytes) throws(Failure) -> Int64 {
         try run([redis("MEMORY", "USAGE") + [key]], on: key)[0].integer ?? 0
     }
 
     func hasScripts() throws(Failure) -> Bool { try commandNames().contains("eval_ro") }
-
-    /// Returns whether the cluster can store consumer groups, as it can from format version 7.
-    func hasConsumerGroups() throws(Failure) -> Bool {
-        try commandNames().contains(StreamGroup.commandName)
-    }
-
-    /// Describes the size limit that a field of `hash` exceeds. Returns nil if the cluster can
-    /// store it.
-    func pageLimit(exceededBy hash: KeyEntry.Content) throws(Failure) -> String? {
-        guard ElementLimits.excess(in: hash, allowsLargeFields: false) != nil else { return nil }
-        let allowsLargeFields = try hasLargeFields()
-        if database.hasTables {
-            // From format version 7, pages hold every value. The names of fields may be longer in a table.
-            guard !allowsLargeFields else { return nil }
-            // Paged hashes came in the same release as multiple databases.
-            let databases = try replies(to: [redis("CONFIG", "GET", "databases")])[0]
-            guard databases.member("databases")?.text ?? "1" != "1" else { return nil }
-        }
-        return ElementLimits.excess(in: hash, allowsLargeFields: allowsLargeFields)
-    }
 
     func isSharded() throws(Failure) -> Bool {
         guard database != .zero else { return false }

@@ -25,9 +25,6 @@ final class LiveKeys: KeySource {
     /// The most attempts to read a key that keeps changing.
     private static let attemptsMax = 50
 
-    /// Whether streams are read with their consumer groups. If false, `KeyItem.consumerGroups` is emitted for each
-    /// stream whose groups are left out.
-    var readsGroups = true
     /// Whether the server has PEXPIRETIME (Redis 7.0). Without it, expiry times are computed from PTTL and vary between
     /// reads.
     private(set) var hasExpiryTimes = true
@@ -238,9 +235,8 @@ final class LiveKeys: KeySource {
         var (cursor, page) = (beginning.cursor, beginning.page)
         let key = cursor.key
         var parts = KeyAssembler(key: key, cursor.type, expires: beginning.expires)
-        if beginning.hasGroups, !readsGroups { try emit(.consumerGroups(key: key)) }
         let groups =
-            beginning.hasGroups && readsGroups ? try LiveGroups(of: key, on: connection) : nil
+            beginning.hasGroups ? try LiveGroups(of: key, on: connection) : nil
         while true {
             if let page, let full = parts.add(page) { try emit(.entry(full)) }
             if cursor.isAtEnd { break }

@@ -35,22 +35,16 @@ final class RedisKeys: KeySource {
 
     func read(_ emit: (KeyItem) throws(Failure) -> Void) throws(Failure) {
         census.beginPass()
-        live.readsGroups = try target.hasConsumerGroups()
         try live.read { (item) throws(Failure) in
             if case .entry(let entry) = item { census.add(entry) }
             switch item {
             case .foreign(let key, let type):
                 census.add(unread: key)
                 if !skipped.contains(key) { try skip(key, ("module", "the module type \(type)")) }
-            case .consumerGroups(let key):
-                if !hasSurveyed {
-                    survey.obstacles.add(
-                        key, "consumer-groups", "consumer groups, which need format version 7")
-                }
             case .entry(let entry) where skipped.contains(entry.key): break
             case .entry(let entry):
-                guard let obstacle = try obstacle(in: entry) else {
-                    try record(entry)
+                guard let obstacle = obstacle(in: entry) else {
+                    record(entry)
                     return try emit(item)
                 }
                 try skip(entry.key, obstacle)
@@ -70,11 +64,8 @@ final class RedisKeys: KeySource {
         survey.obstacles.add(key, obstacle.code, obstacle.text)
     }
 
-    private func obstacle(in entry: KeyEntry) throws(Failure) -> (code: String, text: String)? {
-        let (key, type) = (entry.key, entry.content.type)
-        guard try target.supports(type) else {
-            return ("type", "the type \(type.rawValue), which these routers lack")
-        }
+    private func obstacle(in entry: KeyEntry) -> (code: String, text: String)? {
+        let key = entry.key
         // A large collection needs room for the name of its temporary key.
         let keyBytesMax =
             Limits.keyBytesMax - (entry.content.isCollection ? StagedCollection.keyOverheadMax : 0)
@@ -86,41 +77,20 @@ final class RedisKeys: KeySource {
         {
             return ("reserved", "a reserved key or field name")
         }
-        if let excess = ElementLimits.excess(
-            in: entry.content, allowsLargeFields: try target.hasLargeFields())
-            ?? ElementLimits.excess(in: entry.groups)
-        {
-            return ("size", excess)
-        }
-        guard ElementLimits.exceedsRecord(entry), !canBecomeTable(entry),
-            try !target.hasLargeHashes()
-        else { return nil }
-        return ("size", "a hash of more than \(Limits.valueBytesMax) bytes")
+        let excess =
+            ElementLimits.excess(in: entry.content) ?? ElementLimits.excess(in: entry.groups)
+        return excess.map { ("size", $0) }
     }
 
-    private func canBecomeTable(_ entry: KeyEntry) -> Bool {
-        target.database.hasTables && entry.expires == nil
-            && entry.key.withUnsafeBytes(Limits.isValidTableName)
-    }
-
-    private func record(_ entry: KeyEntry) throws(Failure) {
+    private func record(_ entry: KeyEntry) {
         let bytes = (openBytes ?? 0) + entry.content.byteCount
         openBytes = entry.hasMore ? bytes : nil
         guard !hasSurveyed, !entry.hasMore else { return }
         survey.types[entry.content.type, default: 0] += 1
         survey.bytes += entry.key.count + bytes
-        switch entry.content {
-        case .string(let value) where value.starts(with: Self.hyperLogLogMark):
+        if case .string(let value) = entry.content, value.starts(with: Self.hyperLogLogMark) {
             survey.warnings.add(
                 entry.key, "hyperloglog", "a HyperLogLog, which is only a string here")
-        case .hash where target.database.hasTables:
-            if bytes > Limits.smallHashBytes, canBecomeTable(entry), try !target.hasLargeHashes() {
-                survey.warnings.add(
-                    entry.key, "table",
-                    "a large hash, which becomes a table; tables cannot expire, so consider another --database than 0"
-                )
-            }
-        default: break
         }
     }
 }

@@ -122,13 +122,6 @@ enum FileCommands {
             mayContainPassword: true, run: importDatabase),
     ]
 
-    /// Extends the deprecated top-level import command with `--from`, which copies a Redis server instead of a file.
-    static func addDatabaseImport(to command: inout Command) {
-        for index in command.positionals.indices { command.positionals[index].isRequired = false }
-        command.flags += RedisImport.flags
-        command.run = importFileOrDatabase
-    }
-
     private static func exportTable(_ invocation: Invocation) throws(Failure) -> ExitCode {
         var export = try TableExport(invocation)
         return try export.run()
@@ -143,25 +136,6 @@ enum FileCommands {
         try invocation.require(
             invocation.has("from"), "--from is missing: the URL of the Redis server")
         return try RedisImport(invocation).run()
-    }
-
-    private static func importFileOrDatabase(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        let redisFlags = RedisImport.flags.map(\.name)
-        if invocation.has("from") {
-            // The arguments are not echoed: one may be part of a URL with a password.
-            try invocation.require(
-                invocation.positionals.isEmpty, "--from takes the place of TABLE and FILE")
-            let allowed = redisFlags + ["dry-run"]
-            try invocation.reject(
-                invocation.command.flags.map(\.name).filter { !allowed.contains($0) },
-                "applies only to files, not to --from")
-            return try importDatabase(invocation)
-        }
-        if let missing = invocation.command.positional(at: invocation.positionals.count) {
-            throw invocation.usage("\(missing.name) is missing")
-        }
-        try invocation.reject(redisFlags, "needs --from")
-        return try importFile(invocation)
     }
 }
 

@@ -7,9 +7,6 @@ import RecordFiles
 /// A connection to one table that retries transient errors. After each call it checks that the table's ID is unchanged,
 /// because commands address tables by name and a dropped table would read as empty.
 final class TableConnection {
-    /// The placeholder table ID, stored in `number`, for a large (paged) hash, which has no ID of its own.
-    private static let pagedHash = "0"
-
     let cluster: Cluster
     let table: Bytes
     /// The table's ID, which a later table of the same name does not reuse.
@@ -58,14 +55,6 @@ final class TableConnection {
         }
     }
 
-    /// Throws if the cluster does not support TTLs, which is the case at format version 1.
-    func checkTTLSupport() throws(Failure) {
-        let command = redis("HPEXPIRETIME") + [table] + redis("FIELDS", "1", "")
-        try call { (router) throws(ClientError) in
-            _ = try router.call(command, deadline: cluster.deadline)
-        }
-    }
-
     private func connect() throws(Failure) -> RouterConnection {
         let router = try cluster.router()
         try identifyTable(at: router)
@@ -77,26 +66,12 @@ final class TableConnection {
     private func identifyTable(at router: RouterConnection) throws(Failure) {
         guard let found = try TableDescription(of: table, at: router, deadline: cluster.deadline)
         else {
-            guard [Self.pagedHash, ""].contains(number), isPagedHash(at: router) else {
-                throw number.isEmpty ? Failure(.refused, missing(router)) : tableGone("dropped")
-            }
-            number = Self.pagedHash
-            return
+            throw number.isEmpty ? Failure(.refused, missing(router)) : tableGone("dropped")
         }
         guard number.isEmpty || number == found.id else {
             throw tableGone("dropped and recreated, or swapped,")
         }
         (number, hasLeader, keepsConflicts) = (found.id, found.hasLeader, found.keepsConflicts)
-    }
-
-    /// Returns whether `table` names a paged hash (a large hash stored in several records), which supports the commands
-    /// of a table.
-    private func isPagedHash(at router: RouterConnection) -> Bool {
-        func query(_ words: String...) -> String? {
-            try? router.call(words.map { Bytes($0.utf8) } + [table], deadline: cluster.deadline)
-                .text
-        }
-        return query("TYPE") == "hash" && query("OBJECT", "ENCODING") == "hashtable"
     }
 
     private func tableGone(_ cause: String) -> Failure {
@@ -112,7 +87,7 @@ final class TableConnection {
         let kind = try? router.call([Bytes("TYPE".utf8), table], deadline: cluster.deadline)
         switch kind?.text {
         case "string": return "'\(name)' is a string, not a table: read it with GET"
-        case "hash": return "'\(name)' is an inline hash, not a table: read it with HGETALL"
+        case "hash": return "'\(name)' is a hash, not a table: read it with HGETALL"
         default:
             return "there is no table '\(name)'; to create it: " + Shell.kvctl("table create", name)
         }

@@ -207,9 +207,7 @@ struct TableImport {
         var bytes = 0
         var shown: [FileRecord] = []
         var resumePoint = ReadCheckpoint()
-        var hasTTLs = false
         while let record = try nextRecord() {
-            hasTTLs = hasTTLs || record.deadline != nil
             bytes += record.key.count + record.value.count
             if source.mark.records <= earlier.records {
                 resumePoint = source.mark
@@ -224,7 +222,6 @@ struct TableImport {
             }
         }
         progress.end()
-        if hasTTLs { try connection.checkTTLSupport() }
         try check(resumePoint, matches: earlier)
         report(source.notes + expiryNotes)
         guard isDryRun else { return }
