@@ -499,7 +499,9 @@ package.targets += tests([
     "TelemetryCoreTests": ["KVBase", "TelemetryCore"],
     "HealthCoreTests": ["KVBase", "TelemetryCore", "HealthCore"],
     "DeployCoreTests": ["KVBase", "DeployCore", "TopologyFile", "TestKit"],
-    "DeploymentTests": ["KVBase", "DeployCore", "Deployment", "ObjectStore", "TestKit"],
+    "DeploymentTests": [
+        "KVBase", "AdminAPI", "DeployCore", "Deployment", "ObjectStore", "TestKit",
+    ],
     "BalanceCoreTests": ["KVBase", "BalanceCore"],
     "GrayFailuresTests": ["KVBase", "ShardCore", "GrayFailures"],
     "ScoreboardTests": ["KVBase", "Scoreboard"],

@@ -158,9 +158,8 @@ extension NodeSettings {
         let known = Self.known(in: dataDirectories)
         let ownName = try settings.ownName(known: known?.name)
         name = ownName.value
-        let ownZone = settings.text("zone") { $0 == known?.zone }
-        zone = ownZone.value
-        warnings = [directories.warning, ownName.warning, ownZone.warning].compactMap(\.self)
+        zone = settings.string("zone")
+        warnings = [directories.warning, ownName.warning].compactMap(\.self)
         guard let address = try settings.address("listen.rpc") else {
             throw DatabaseError(
                 .invalidRequest, "listen.rpc is empty: set it to the host:port to listen on")

@@ -189,10 +189,7 @@ extension RouterOptions {
         core.convertsLargeHashes = settings.boolean("hashes.convert")
         core.loginTimeout = settings.duration("clients.login-timeout")
         core.inputBytesMax = settings.integer("clients.input-max")
-        let own = settings.optionalString("auth.password").map { Bytes($0.utf8) }
-        let former = settings.former.optionalString("auth.password").map { Bytes($0.utf8) }
-        core.formerPassword = former == own || former?.isEmpty == true ? nil : former
-        core.password = own
+        core.password = settings.optionalString("auth.password").map { Bytes($0.utf8) }
         core.takesOnlyTLS = settings.boolean("clients.tls-only")
         proxies = settings.list("proxy.from").compactMap(HostNetwork.init)
         core.tuning.requestDeadline = settings.duration("request.deadline")

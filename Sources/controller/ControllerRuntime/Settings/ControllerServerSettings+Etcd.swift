@@ -61,11 +61,7 @@ extension ControllerServerSettings {
                     + "directory; to move the metadata: kvctl metadata migrate")
         }
         return try etcd(
-            settings, endpoints, etcdPrefix(settings, data).value, data, address, adminAddress)
-    }
-
-    static func etcdPrefix(_ settings: Settings, _ data: String) -> ResolvedSetting<String> {
-        settings.text("etcd.prefix") { $0 == EtcdRollbackDetector.knownPrefix(in: data + "/etcd") }
+            settings, endpoints, settings.string("etcd.prefix"), data, address, adminAddress)
     }
 
     /// Returns the etcd settings for these endpoints, with the configured certificates and user.

@@ -138,10 +138,9 @@ extension ControllerServerSettings {
         keyring.addHosts(nil, try SocketAddress.parse(metadataRaft.address))
         let (address, admin) = (metadataRaft.address, adminAddress)
         configured = settings.string("metadata") == "etcd" ? .etcd : .embedded
-        let prefix = Self.etcdPrefix(settings, data)
-        configuredEtcd = (settings.list("etcd.endpoints"), prefix.value)
+        configuredEtcd = (settings.list("etcd.endpoints"), settings.string("etcd.prefix"))
         warnings =
-            [directory.warning, ownName.warning, prefix.warning].compactMap(\.self)
+            [directory.warning, ownName.warning].compactMap(\.self)
             + targets.warnings
         files = MoveFiles(data: data)
         startAction = try files.startAction(
