@@ -2,15 +2,6 @@
 /// version. It writes those of the finalized version, which advances once all daemons support the next. Each release
 /// with new formats adds a case; released versions are frozen.
 public enum FormatVersion: UInt8, Comparable, CaseIterable, Sendable {
-    /// The formats of release 0.1, which predates format versions.
-    case first = 1
-    case second = 2
-    case third = 3
-    case fourth = 4
-    /// The highest format version of release 0.3.
-    case fifth = 5
-    /// The highest format version of release 0.4.
-    case sixth = 6
     /// The highest format version of release 0.5.
     case seventh = 7
     case eighth = 8
@@ -53,8 +44,8 @@ public struct FormatVersionRange: Hashable, Sendable {
     public var lowest: UInt8
     public var highest: UInt8
 
-    /// The range assumed for a daemon that reports none.
-    public static let first = FormatVersionRange(lowest: 1, highest: 1)
+    /// The range of a peer that reports none. It overlaps no range of this program.
+    public static let unstated = FormatVersionRange(lowest: 1, highest: 1)
 
     public init(lowest: UInt8, highest: UInt8) {
         self.lowest = lowest

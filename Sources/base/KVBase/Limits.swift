@@ -62,11 +62,8 @@ public enum Limits {
     /// The size limit of one page of a listing between node and router. Its last record may exceed
     /// it.
     public static let listPageBytesMax = 1 << 20
-    /// The most bytes of a logged shard command, such as a split, which has at most two keys. The limit is lower at
-    /// format version 1, whose daemons treat a longer command as a disk failure.
-    public static func shardCommandBytesMax(at formatVersion: FormatVersion) -> Int {
-        formatVersion < .loggedUpdates ? valueBytesMax : 3 << 20
-    }
+    /// The most bytes of a logged shard command, such as a split, which has at most two keys.
+    public static let shardCommandBytesMax = 3 << 20
     /// The size limit of a metadata transaction, such that the Raft message that carries it fits a
     /// frame.
     public static let transactionBytesMax = 15 << 20

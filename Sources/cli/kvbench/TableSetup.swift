@@ -48,7 +48,7 @@ final class TableSetup: TCPConnectionDelegate {
     private func receive(_ reply: ReplyScanner.Reply) {
         switch (step, reply) {
         case (.greeting, _): step = .lookup
-        case (.lookup, .error(let line)) where LegacyText.isMissingTable(line):
+        case (.lookup, .error(let line)) where FrozenText.isMissingTable(line):
             step = .creation
             connection?.write(CommandEncoder.encode("KV.CREATE", run.options.table, "IFMISSING"))
         case (.lookup, .error(let line)) where line.hasPrefix("UNAVAILABLE"): finish(problem: line)

@@ -46,7 +46,6 @@ extension Controller {
     // MARK: Security
 
     public var security: Security { authority.security }
-    public var effectiveSecurity: SecurityState { security.state }
     public var securityMembers: [SecurityMember] { authority.members }
     public func isCARotationOverdue(now: Instant) -> Bool {
         authority.isCARotationOverdue(now: now)

@@ -46,14 +46,6 @@ public enum DurationText {
         duration == .zero ? "0s" : QuantityTerm.write(duration.count, in: units)
     }
 
-    /// Rewrites a duration as a whole number with a single unit, so that the API of release 0.4 can read it. Returns
-    /// `text` unchanged if it needs no rewriting or is invalid.
-    public static func portable(_ text: String) -> String {
-        guard !QuantityTerm.isWholeNumber(text, of: units[2...]), let value = try? parse(text)
-        else { return text }
-        return write(value)
-    }
-
     public static func explain(_ error: QuantityError) -> String {
         switch error {
         case .notANumber, .perSecond: "not a duration such as 250ms, 10s or 1h30m"
@@ -125,14 +117,6 @@ public enum SizeText {
         count == 0 ? "0B" : QuantityTerm.write(count, in: units)
     }
 
-    /// Rewrites a size as a whole number with a unit that the API of release 0.4 can read. Returns `text` unchanged if
-    /// it needs no rewriting or is invalid.
-    public static func portable(_ text: String) -> String {
-        guard !QuantityTerm.isWholeNumber(text, of: units + [("", 1)]), let count = try? parse(text)
-        else { return text }
-        return write(count)
-    }
-
     public static func explain(_ error: QuantityError) -> String {
         switch error {
         case .notANumber: "not a size such as 64MiB or 1.5GB"
@@ -197,12 +181,6 @@ private struct QuantityTerm {
     static func write(_ count: UInt64, in units: [QuantityUnit]) -> String {
         let unit = units.last { count % $0.factor == 0 } ?? units[0]
         return "\(count / unit.factor)\(unit.name)"
-    }
-
-    /// Whether `text` is only digits and the exact name of one of `units`.
-    static func isWholeNumber(_ text: String, of units: some Sequence<QuantityUnit>) -> Bool {
-        let name = text.drop(while: isDigit)
-        return name.startIndex != text.startIndex && units.contains { $0.name == name }
     }
 
     private static func isDigit(_ character: Character) -> Bool {

@@ -68,7 +68,6 @@ public struct LoadReport: Hashable, Sendable, ByteCodable {
     public static let heatMax = 1_024
     /// The number of costliest shards whose key distribution has `KeySpread.fineParts` parts.
     public static let fineSpreadsMax = 8
-    public static let transactionalTablesMax = 1_024
 
     public var groups: [GroupLoad]
     /// The shards that had requests, costliest first.
@@ -76,56 +75,51 @@ public struct LoadReport: Hashable, Sendable, ByteCodable {
     /// The load of the busiest shards, sent every ten seconds at the end of the heartbeat. Nodes of
     /// release 0.1 omit it.
     public var heat: [ShardHeat]
-    /// The node's CPU use and stalls. Nil below format version 6.
+    /// The node's CPU use and stalls.
     public var vitals: NodeVitals?
-    /// Tables that recently served a transaction over several records. Reported below format version 6 too, because
-    /// balancing does not wait for an upgrade to be finalized.
-    public var transactionalTables: [TableID] = []
     /// The latency and packet loss of the links to other nodes. Sent only with `timings`, as the last field of the
     /// heartbeat.
     public var links: [LinkMeasurement] = []
-    /// The measured CPU times. Nil below format version 7.
+    /// The measured CPU times.
     public var timings: LoadTimings?
     /// The groups in which `ACKS ALL` writes have failed because a replica is still missing. Sent
     /// only with `timings`.
     public var blockedGroups: [GroupID] = []
 
     public init(
-        groups: [GroupLoad], shards: [ShardLoad], heat: [ShardHeat] = [], vitals: NodeVitals? = nil,
-        transactionalTables: [TableID] = []
+        groups: [GroupLoad], shards: [ShardLoad], heat: [ShardHeat] = [], vitals: NodeVitals? = nil
     ) {
         self.groups = groups
         self.shards = shards
         self.heat = heat
         self.vitals = vitals
-        self.transactionalTables = transactionalTables
     }
 
-    /// Whether `encodeCosts` is needed: the report has vitals, timings, transactional tables, or costs that differ from
+    /// Whether `encodeCosts` is needed: the report has vitals, timings, or costs that differ from
     /// the estimate that a reader derives from the request counts.
     var hasCosts: Bool {
         func isDerived(_ cost: LoadCost, _ reads: UInt32, _ writes: UInt32) -> Bool {
             cost == LoadCost(reads: UInt64(reads), writes: UInt64(writes))
         }
-        return vitals != nil || timings != nil || !transactionalTables.isEmpty
+        return vitals != nil || timings != nil
             || !groups.allSatisfy { isDerived($0.cost, $0.reads, $0.writes) }
             || !shards.allSatisfy { isDerived($0.cost, $0.reads, $0.writes) }
     }
 
-    /// Encodes the fields of format version 6 at the end of the heartbeat: a cost for each group
-    /// and shard, the vitals, and the transactional tables.
+    /// Encodes, at the end of the heartbeat, a cost for each group and shard, the vitals, and a list of table IDs that
+    /// release 0.5 expects but does not need.
     func encodeCosts(into writer: inout ByteWriter) {
         for group in groups { group.cost.encode(into: &writer) }
         for shard in shards { shard.cost.encode(into: &writer) }
         writer.write(optional: vitals)
-        writer.write(list: transactionalTables)
+        writer.write(list: [TableID]())
     }
 
     mutating func readCosts(from reader: inout ByteReader) throws(DatabaseError) {
         for index in groups.indices { groups[index].cost = try LoadCost(from: &reader) }
         for index in shards.indices { shards[index].cost = try LoadCost(from: &reader) }
         vitals = try reader.readOptional(NodeVitals.self)
-        transactionalTables = try reader.readList(elementBytesMin: 4)
+        _ = try reader.readList(of: TableID.self, elementBytesMin: 4)
     }
 
     public func encode(into writer: inout ByteWriter) {

@@ -169,7 +169,7 @@ public struct NodeInventory: Hashable, Sendable {
     /// predates format version 3.
     public var security: Bytes = []
     /// The format version that the node writes. It comes from the connection's handshake, and is not encoded here.
-    public var formatVersion = FormatVersionRange.first.lowest
+    public var formatVersion = FormatVersionRange.unstated.lowest
 
     public init(
         cluster: UInt64, node: Node, controllerTerm: Term, isControlled: Bool,

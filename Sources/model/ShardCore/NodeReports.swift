@@ -20,7 +20,7 @@ public struct NodeRegistration: Hashable, Sendable {
     /// The node's software release. Like `formatVersions`, it comes from the connection's handshake and is not encoded
     /// here.
     public var version = ""
-    public var formatVersions = FormatVersionRange.first
+    public var formatVersions = FormatVersionRange.unstated
     /// Where the node connected from. It is not sent, but filled in by the receiving controller.
     public var origin: Origin?
     /// The newest metadata that the node has heard of. It comes from the node's `WitnessStatement`.

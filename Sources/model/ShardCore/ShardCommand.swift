@@ -83,19 +83,6 @@ public enum ShardCommand: Hashable, Sendable {
         }
     }
 
-    /// The lowest format version at which the command may be logged.
-    public var formatVersion: FormatVersion {
-        switch self {
-        case .restore: .dataBackup
-        case .adopt: .adoptedShards
-        case .raiseEpoch: .tableSwaps
-        case .flush: .databases
-        case .inspect: .shardInspection
-        case .takeOver, .releaseHandedOver: .handovers
-        default: .first
-        }
-    }
-
     public func encode(into writer: inout ByteWriter) {
         switch self {
         case .split(let shard, let epoch, let key, let right):
@@ -213,18 +200,9 @@ extension KeyRange {
     /// The total size of the range's bounds.
     public var byteCount: Int { start.count + (end?.count ?? 0) }
 
-    /// Returns an error if these shard bounds are too long: a command with them would exceed a log
-    /// entry at `formatVersion`, or a metadata record would exceed `recordBytesMax`.
-    public func sizeError(at formatVersion: FormatVersion, recordBytesMax: Int = .max)
-        -> DatabaseError?
-    {
+    /// Returns an error if these shard bounds would make a metadata record exceed `recordBytesMax`.
+    public func sizeError(recordBytesMax: Int) -> DatabaseError? {
         let bytes = byteCount
-        if bytes + Self.commandBytes > Limits.shardCommandBytesMax(at: formatVersion) {
-            return DatabaseError(
-                .tooLarge,
-                "shard boundary keys of \(bytes) bytes in total require cluster format version"
-                    + " 2, but the cluster is at \(formatVersion.rawValue)")
-        }
         guard bytes + Self.recordBytes > recordBytesMax else { return nil }
         return DatabaseError(
             .tooLarge,
@@ -233,8 +211,6 @@ extension KeyRange {
         )
     }
 
-    /// An upper bound on the bytes of a shard command besides the shard's boundary keys. `recordBytes` is the same for
-    /// a metadata record.
-    private static let commandBytes = 256
+    /// An upper bound on the bytes of a metadata record besides the shard's boundary keys.
     private static let recordBytes = 16 << 10
 }

@@ -30,12 +30,12 @@ extension DatabaseError {
 
     /// The error for a key that names a table. It carries the table's id, which `table` reads back.
     public static func isTable(_ table: TableID) -> DatabaseError {
-        DatabaseError(.isTable, LegacyText.isTablePrefix + "\(table)")
+        DatabaseError(.isTable, FrozenText.isTablePrefix + "\(table)")
     }
 
     /// For an `isTable` error, the id of the table that the key names.
     public var table: TableID? {
-        code == .isTable ? LegacyText.tableID(inIsTable: message).map { TableID($0) } : nil
+        code == .isTable ? FrozenText.tableID(inIsTable: message).map { TableID($0) } : nil
     }
 
     /// The error for an increment of a value that is no integer. `isField` selects the message for

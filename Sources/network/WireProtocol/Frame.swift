@@ -330,7 +330,7 @@ public struct Hello: Hashable, Sendable {
     public init(from reader: inout ByteReader, formatVersions: FormatVersionRange?)
         throws(DatabaseError)
     {
-        self.formatVersions = formatVersions ?? .first
+        self.formatVersions = formatVersions ?? .unstated
         role = try reader.readEnum()
         cluster = try reader.readUInt64()
         node = try reader.read()

@@ -20,8 +20,9 @@ public enum FramePermissions {
         // Tools that are connected to a node hear what it tells routers.
         case .leaderNotice, .finished:
             sender == .node && (receiver == .router || receiver == .operatorTool)
-        // Replication messages and snapshots, which each side sends on the connections that it dialled.
-        case .peerMessages, .snapshotChunk, .snapshotAck:
+        case .snapshotChunk, .snapshotAck: direction == (.controller, .controller)
+        // Each side sends them on the connections that it dialled.
+        case .peerMessages:
             direction == (.node, .node) || direction == (.controller, .controller)
         case .shardRead, .shardRecords, .backupProgress: direction == (.node, .node)
         case .pullRequest, .pullResponse, .transferNotice, .strain: direction == (.node, .node)

@@ -18,15 +18,12 @@ public struct PeerMessage: Hashable, Sendable {
         self.message = message
     }
 
-    /// Encodes the message for a receiver whose highest format version is `formatVersion`. Below version 4, heartbeats
-    /// omit the timestamps with which a follower bounds its staleness. Below version 5, they omit `isBrief`, so the
-    /// follower's promise not to vote for another leader lasts longer than needed.
-    public func encode(into writer: inout ByteWriter, for formatVersion: FormatVersion) {
+    public func encode(into writer: inout ByteWriter) {
         writer.writeRaw(
             bytesOf: (
                 group.rawValue.littleEndian, from.rawValue.littleEndian, to.rawValue.littleEndian
             ))
-        message.encode(into: &writer, for: formatVersion)
+        message.encode(into: &writer)
     }
 
     public init(from reader: inout ByteReader) throws(DatabaseError) {
@@ -38,7 +35,7 @@ public struct PeerMessage: Hashable, Sendable {
 }
 
 extension Message {
-    func encode(into writer: inout ByteWriter, for formatVersion: FormatVersion) {
+    func encode(into writer: inout ByteWriter) {
         switch self {
         case .voteRequest(let term, let last, let isPreVote, let leaseReleased):
             writer.write(UInt8(1))
@@ -70,9 +67,8 @@ extension Message {
             writer.write(match)
             writer.write(hint)
         case .heartbeat(let term, let commit, let sentAt, let round, let heard, let isBrief):
-            let heard = formatVersion >= .consistencyLevels ? heard : nil
             let kinds: (plain: UInt8, withStamp: UInt8) =
-                isBrief && formatVersion >= .briefLeases ? (11, 12) : (5, 9)
+                isBrief ? (11, 12) : (5, 9)
             writer.write(heard == nil ? kinds.plain : kinds.withStamp)
             writer.writeRaw(
                 bytesOf: (
@@ -82,7 +78,6 @@ extension Message {
             if let heard { writer.write(heard) }
         case .heartbeatResponse(
             let term, let accepted, let sentAt, let round, let match, let stamp):
-            let stamp = formatVersion >= .consistencyLevels ? stamp : nil
             writer.write(UInt8(stamp == nil ? 6 : 10))
             writer.write(term)
             writer.write(accepted)

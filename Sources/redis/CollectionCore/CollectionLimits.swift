@@ -40,10 +40,9 @@ public enum CollectionLimits {
     }
 
     /// Throws if a field or its value is too large.
-    public static func check(field: Int, value: Int, allowsLarge: Bool = true) throws(DatabaseError)
-    {
+    public static func check(field: Int, value: Int) throws(DatabaseError) {
         try check(member: field)
-        try check(element: field + value, limit: allowsLarge ? fieldBytesMax : elementBytesMax)
+        try check(element: field + value, limit: fieldBytesMax)
     }
 
     private static func check(element count: Int, limit: Int) throws(DatabaseError) {

@@ -27,11 +27,6 @@ public enum LeaderCommands {
             RecordOperations.identity, KeySize.command,
         ] + KeyTransfer.commands)
 
-    /// Whether the command with this `CommandSpec.name` works on consumer groups.
-    public static func needsConsumerGroups(_ name: String) -> Bool {
-        name.hasPrefix("xgroup") || groupCommands.contains { $0.spec.name == name }
-    }
-
     private static let groupCommands =
         [StreamGroupRead.command] + StreamGroupCommands.all + StreamPendingCommands.all
         + StreamClaim.commands

@@ -47,9 +47,6 @@ public struct Hub: Sendable {
         case .leave:
             broker.remove(router: router)
             tenure?.remove(link: router, into: &output)
-        case .batch(let batch):
-            // Only members may use the hub, because the next tenure must account for all messages.
-            output.append((router, .refused(serial: batch.serial, isMapStale: true)))
         case .memberBatch(let header, let batch):
             guard takeSeat(for: batch, standing(batch), router, now, &output) else { return }
             let receipt = serve(header, batch, router, now, backlog, &output)

@@ -41,13 +41,9 @@ public enum HubResult: Hashable, Sendable {
 public enum HubEvent: Hashable, Sendable {
     /// A published message. It is sent once to a router, however many of its clients receive it.
     case message(Publication)
-    /// The results of the first requests of a batch. The others had no effect, and must be sent again.
-    case results(serial: UInt64, [HubResult])
     /// The hub refused batch `serial`, which had no effect, usually because the node is not currently the hub.
     /// `isMapStale` tells the router to refresh its cluster map.
     case refused(serial: UInt64, isMapStale: Bool)
-    /// The hub has dropped all subscriptions of this router.
-    case ended(HubTerm)
     case receipt(HubReceipt)
     case joined(HubWelcome)
     case roster(HubRoster)
@@ -63,17 +59,10 @@ public enum HubEvent: Hashable, Sendable {
         case .message(let publication):
             writer.write(UInt8(0))
             publication.encode(into: &writer)
-        case .results(let serial, let results):
-            writer.write(UInt8(1))
-            writer.write(serial)
-            writer.write(list: results) { $1.encode(into: &$0) }
         case .refused(let serial, let isMapStale):
             writer.write(UInt8(2))
             writer.write(serial)
             writer.write(isMapStale)
-        case .ended(let term):
-            writer.write(UInt8(3))
-            term.encode(into: &writer)
         case .receipt(let receipt):
             writer.write(UInt8(4))
             receipt.encode(into: &writer)
@@ -96,9 +85,7 @@ public enum HubEvent: Hashable, Sendable {
     public init(from reader: inout ByteReader) throws(DatabaseError) {
         switch try reader.readUInt8() {
         case 0: self = try .message(Publication(from: &reader))
-        case 1: self = try .results(serial: reader.readUInt64(), reader.readResults())
         case 2: self = try .refused(serial: reader.readUInt64(), isMapStale: reader.readBool())
-        case 3: self = try .ended(HubTerm(from: &reader))
         case 4: self = try .receipt(HubReceipt(from: &reader))
         case 5: self = try .joined(HubWelcome(from: &reader))
         case 6: self = try .roster(HubRoster(from: &reader))

@@ -172,8 +172,6 @@ public struct HubBatch: Hashable, Sendable {
 
 /// The body of a `hubInput` frame. Only batches have a response.
 public enum HubInput: Hashable, Sendable {
-    /// A batch without a member, which every hub refuses.
-    case batch(HubBatch)
     /// Ends all subscriptions of these clients.
     case departures([UInt32])
     case memberBatch(MemberHeader, HubBatch)
@@ -185,9 +183,6 @@ public enum HubInput: Hashable, Sendable {
 
     public func encode(into writer: inout ByteWriter) {
         switch self {
-        case .batch(let batch):
-            writer.write(UInt8(0))
-            batch.encode(into: &writer)
         case .departures(let clients):
             writer.write(UInt8(1))
             writer.write(list: clients) { $0.write($1) }
@@ -204,7 +199,6 @@ public enum HubInput: Hashable, Sendable {
 
     public init(from reader: inout ByteReader) throws(DatabaseError) {
         switch try reader.readUInt8() {
-        case 0: self = try .batch(HubBatch(from: &reader))
         case 1: self = .departures(try reader.readNumbers())
         case 2: self = try .memberBatch(MemberHeader(from: &reader), HubBatch(from: &reader))
         case 3: self = .release(try reader.readUInt64())

@@ -295,7 +295,6 @@ public struct HubMember: Sendable {
             pause(now: now)
             if isMapStale { effects.append(.refreshMap) }
         case .receipt(let receipt): try receive(receipt, now: now, into: &effects)
-        case .results, .ended: break
         }
     }
 

@@ -42,8 +42,6 @@ public struct CommandSpec: Sendable {
     /// Finds the key positions of a command whose keys depend on its arguments. It must handle every argument list that
     /// `arity` allows.
     public var findKeys: (@Sendable (ParsedCommand) -> [Int])?
-    /// Whether the command requires cluster format version 2 or later.
-    public var needsLoggedUpdates: Bool
     /// Waits for all earlier commands of its connection, and blocks later ones.
     public var isBarrier: Bool
     /// Whether the command is allowed before authentication.
@@ -57,7 +55,7 @@ public struct CommandSpec: Sendable {
 
     public init(
         name: String, arity: Int, group: CommandGroup, access: CommandAccess, keyPosition: Int = 0,
-        lastKeyPosition: Int? = nil, keyStep: Int = 1, needsLoggedUpdates: Bool = false,
+        lastKeyPosition: Int? = nil, keyStep: Int = 1,
         isBarrier: Bool = false, isOpen: Bool = false, syntax: String = "", summary: String,
         readOption: StaticString? = nil
     ) {
@@ -68,7 +66,6 @@ public struct CommandSpec: Sendable {
         self.keyPosition = keyPosition
         self.lastKeyPosition = lastKeyPosition
         self.keyStep = keyStep
-        self.needsLoggedUpdates = needsLoggedUpdates
         self.isBarrier = isBarrier
         self.isOpen = isOpen
         self.syntax = syntax

@@ -107,14 +107,8 @@ public struct AntiEntropyWorker: Sendable {
     /// sequencer from the previous sample, at least `deleteAge` older; tombstones up to it may be purged.
     private var sampled: (at: Instant, delete: Sequencer)
     private var oldDelete = Sequencer.zero
-    /// The range still to copy to the joining owner, used if `resumesCopies` is false; nil once all is copied. It is
-    /// kept when a job fails.
-    private var uncopied: KeyRange?
     /// Whether the joining owner has received all records of the other owners.
     public private(set) var isFilled = false
-    /// Whether new owners store the progress of their copy, so that it can resume. Requires format
-    /// version 6.
-    public var resumesCopies = false
 
     // The rate limit, set by the caller before each event. Nothing is copied, repaired or compared
     // before this time.
@@ -137,7 +131,6 @@ public struct AntiEntropyWorker: Sendable {
         hintReplicaQueue = placement.hintReplicas
         sampled = (now, .zero)
         rounds = RoundSchedule(placement, tuning: tuning, now: now)
-        uncopied = range
     }
 
     public var epoch: Epoch { placement.epoch }
@@ -156,7 +149,6 @@ public struct AntiEntropyWorker: Sendable {
         throttledSince = nil
         opened = []
         hintReplicaQueue = placement.hintReplicas
-        uncopied = range
         isFilled = false
     }
 
@@ -218,7 +210,6 @@ public struct AntiEntropyWorker: Sendable {
         case (.copies, .key(.stored)):
             forget(question, now: now)
             job?.copy?.stored()
-            uncopied = job?.copy?.rest
         case (.fill, .cursor(let cursor)):
             forget(question, now: now)
             job?.copy?.resume(at: cursor)
@@ -270,9 +261,7 @@ public struct AntiEntropyWorker: Sendable {
             let wanted = policy.among(readers.count).reads
             let sources = Array((reached.count < wanted ? turned : reached).prefix(wanted))
             begin(.fill, RangeRound(filling: joiningOwner, from: sources))
-            job?.copy =
-                resumesCopies
-                ? RangeCopy(resuming: range, from: sources) : RangeCopy(of: uncopied, from: sources)
+            job?.copy = RangeCopy(resuming: range, from: sources)
             return
         }
         guard placement.isSettled else { return }

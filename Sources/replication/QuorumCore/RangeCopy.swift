@@ -11,20 +11,12 @@ struct RangeCopy {
     /// The records to send to the joining owner, and the start of the next page, which is nil after
     /// the last.
     private var batch: (entries: [RecordPage.Entry], next: Bytes?)?
-    /// Whether the joining owner stores the progress, so that each of its responses says where to
-    /// continue.
-    private var usesCursor = false
-
-    init(of rest: KeyRange?, from sources: [ReplicaID]) {
-        self.sources = sources
-        self.rest = rest
-    }
 
     /// Creates a copy that resumes from the progress that the joining owner has stored. Its first request is an empty
     /// batch, which reads that progress.
     init(resuming range: KeyRange, from sources: [ReplicaID]) {
-        self.init(of: range, from: sources)
-        usesCursor = true
+        self.sources = sources
+        rest = range
         batch = ([], range.start)
     }
 
@@ -34,7 +26,6 @@ struct RangeCopy {
     ) -> (content: QuorumRequest.Content, replicas: [ReplicaID])? {
         guard let rest else { return nil }
         if let batch {
-            guard usesCursor else { return (.copies(batch.entries), [joiningOwner]) }
             return (.fill(batch.entries, from: rest.start, to: batch.next), [joiningOwner])
         }
         let page =
@@ -53,8 +44,8 @@ struct RangeCopy {
         batch = (entries, last.map { $0 + [0] })
         asked = nil
         pages = []
-        // With a cursor, an empty page is sent too, unless it is the last: the cursor cannot advance past a gap.
-        if entries.isEmpty, !usesCursor || last == nil { stored() }
+        // An empty page is sent too, unless it is the last: the cursor cannot advance past a gap.
+        if entries.isEmpty, last == nil { stored() }
     }
 
     /// Records that the joining owner has stored the batch.

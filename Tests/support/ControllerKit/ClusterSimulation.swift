@@ -44,7 +44,7 @@ final class ClusterSimulation {
         var backsUpData = false
 
         /// For tests of what a cluster refuses or does before its upgrade.
-        static var firstFormat: Self { Self(raisesLevels: false) }
+        static var lowestFormat: Self { Self(raisesLevels: false) }
     }
 
     /// What a node has stored, apart from its identity.

@@ -269,7 +269,7 @@ public struct MigrationSimulation {
     }
 
     static func bytes(of command: LogCommand) -> Bytes {
-        guard let bytes = try? command.encoded(for: .none, at: .highest) else {
+        guard let bytes = try? command.encoded(for: .none) else {
             preconditionFailure("the keys here are short")
         }
         return bytes

@@ -34,8 +34,6 @@ extension QuorumSimulation {
     func keep(_ index: Int) throws(Violation) {
         heap.push(.upkeep(index), at: now + (isLoaded ? 10 : 50) + random.below(20))
         var effects: [AntiEntropyWorker.Effect] = []
-        // Nodes reach level 6 at different times.
-        keepers[index].core.resumesCopies = index == 0
         // To the others connections seem to stand.
         if index == 0 {
             let away = placement.members.filter { !members[self.position($0)].isUp }

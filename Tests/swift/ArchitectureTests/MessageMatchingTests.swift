@@ -3,7 +3,7 @@ import Testing
 
 /// Code branches on codes, reasons and events, so that any message can be reworded.
 @Suite struct MessageMatchingTests {
-    private static let decoders = ["LegacyText.swift"]
+    private static let decoders = ["FrozenText.swift"]
 
     /// Parts of the lines that may match text.
     private static let exceptions = [

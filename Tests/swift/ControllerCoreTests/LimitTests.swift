@@ -114,7 +114,7 @@ import Testing
             let request = Self.create("edge", [Self.key(0x6D, count)])
             let objection = TableRules.objection(
                 to: request, splitBytesMax: Limits.splitBytesMax,
-                recordBytesMax: Limits.etcdRecordBytesMax, at: .highest)
+                recordBytesMax: Limits.etcdRecordBytesMax)
             guard objection == nil else {
                 #expect(objection?.message.contains("in etcd") == true)
                 continue

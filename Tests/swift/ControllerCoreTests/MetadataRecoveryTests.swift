@@ -358,7 +358,7 @@ extension MetadataRecovery.Request {
 
     /// A backup may be from before the level rose, and nodes that rose with it write on.
     @Test func theLevelNeverFalls() throws {
-        let simulation = ShardOperationTests.cluster(seed: 9, .firstFormat)
+        let simulation = ShardOperationTests.cluster(seed: 9, .lowestFormat)
         let older = simulation.store.snapshot
         simulation.loseControllers()
         func level(_ records: [MetadataRecord], of node: UInt8) throws -> FormatVersion? {

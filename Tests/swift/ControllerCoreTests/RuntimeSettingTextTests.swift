@@ -19,12 +19,6 @@ import Testing
         #expect(rate.request("off") == "default")
     }
 
-    @Test func olderControllersApplyTheDefault() {
-        let rate = RuntimeSettingText(name: "split.rate", listed: ["split.hot", "split.rate"])
-        #expect(rate.shown("2000", isDefault: true) == "2000")
-        #expect(rate.request("off") == "off")
-    }
-
     @Test func onlyAChangeOfBehaviorIsReported() {
         let sustain = RuntimeSettingText(name: "split.sustain")
         #expect(sustain.change(from: ("30s", true), to: ("30s", false)) == "30s (was auto)")
@@ -51,7 +45,7 @@ import Testing
         let bench = try ControllerBench()
         #expect(bench.controller.configuration.first { $0.name == name }?.value == unset)
         let text = RuntimeSettingText(
-            name: name, listed: bench.controller.configuration.map(\.name))
+            name: name)
         #expect(text.shown(listedDefault, isDefault: true) == unset)
         for (number, value) in [listedDefault, unset].enumerated() {
             bench.step(
@@ -62,12 +56,5 @@ import Testing
                 .settingChanged(name: name, from: unset, to: listedDefault, isDefault: false),
                 .settingChanged(name: name, from: listedDefault, to: unset, isDefault: true),
             ])
-    }
-
-    @Test func olderControllersOnlyProposeMerges() {
-        let merge = RuntimeSettingText(
-            name: "merge.cold", listed: ["merge.cold", "balance.budget"])
-        #expect(merge.shown("propose", isDefault: true) == "propose")
-        #expect(merge.request("own") == "own" && merge.request("off") == "off")
     }
 }

@@ -68,7 +68,7 @@ struct SampleTree: Codable {
             APIGateway.markingUnknownOutcome(
                 AdminJSON.encode(AdminFailure(DatabaseError(.unavailable, message))))
         }
-        let running = response("the change " + LegacyText.stillRunningSuffix)
+        let running = response("the change " + FrozenText.stillRunningSuffix)
         #expect(APIRoute.errorCode(in: running) == .unknownOutcome)
         #expect(APIGateway.conclusion(of: "k", running) == nil)
         #expect(APIGateway.conclusion(of: "k", response("no leader")) == .releaseKey("k"))

@@ -38,7 +38,7 @@ import ValueCore
     }
 
     private func command(_ command: LogCommand) throws -> Bytes {
-        try command.encoded(for: GroupID(1), at: .highest)
+        try command.encoded(for: GroupID(1))
     }
 
     /// One entry for each list, with its place for the time of its sequencer.

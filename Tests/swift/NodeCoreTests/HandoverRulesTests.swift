@@ -146,7 +146,7 @@ import Testing
         var queue = RequestQueue()
         let commands = [fence, takeOver, release, decline]
         for command in commands {
-            let isTaken = try command.encoded(for: target, at: .lowest).withUnsafeBytes {
+            let isTaken = try command.encoded(for: target).withUnsafeBytes {
                 HandoverStep(command) == nil
                     ? queue.write($0, keyHash: nil, .noOne) : queue.writeAlone($0, .noOne)
             }

@@ -59,7 +59,7 @@ import ValueCore
             (.shard(finish), released(18) { finish.encode(into: &$0) }),
         ]
         for (command, bytes) in forms {
-            #expect(try command.encoded(for: GroupID(1), at: .lowest) == bytes)
+            #expect(try command.encoded(for: GroupID(1)) == bytes)
             #expect(try commands([bytes]) == [command])
         }
     }
@@ -77,18 +77,17 @@ import ValueCore
             .shard(.advance(ShardID(7), Epoch(3), from: low, to: high)),
         ]
         for command in commands {
-            let bytes = try command.encoded(for: GroupID(1), at: .lowest)
+            let bytes = try command.encoded(for: GroupID(1))
             #expect(try self.commands([bytes]) == [command])
         }
         let logged = released(16) { shard.encode(into: &$0) }
         #expect(try self.commands([logged]) == [.createShard(shard)])
-        #expect(shard.shard.range.sizeError(at: .lowest) == nil)
     }
 
     @Test func aRestoreSurvivesTheLog() throws {
         let records = ArchivedRecords(cluster: 1, table: TableID(3), recoveryPoint: .zero)
         let command = LogCommand.shard(.restore(owned([1], [2]).shard, .range, from: records))
-        let bytes = try command.encoded(for: GroupID(1), at: .lowest)
+        let bytes = try command.encoded(for: GroupID(1))
         #expect(try commands([bytes]) == [command])
     }
 

@@ -317,7 +317,7 @@ struct ShardImportTests {
         writer.write(Sequencer.zero)
         writer.write(UInt32(1))
         writer.writeRaw(
-            try LogCommand.ingested(advance(0, 5)).encoded(for: GroupID(2), at: .lowest))
+            try LogCommand.ingested(advance(0, 5)).encoded(for: GroupID(2)))
         let payload = writer.take()
         var gate = AppendGate()
         /// How many entries pass. The advance has index 5.

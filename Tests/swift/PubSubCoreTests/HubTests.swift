@@ -158,16 +158,6 @@ private final class Driver {
         #expect(subscribe(301, as: "greedy"))
     }
 
-    @Test func aRouterThatIsNoMemberCannotPublish() {
-        driver.send([.subscribe(client: 0, .channel, names("a"))])
-        var output = Hub.Output()
-        driver.hub.receive(
-            .batch(batch([.publish(publication("a"))])), from: 2, now: .origin,
-            standing: { _ in .serving(epoch: Epoch(1), soleSince: nil) }, backlog: { _ in 0 },
-            into: &output)
-        #expect(output.map(\.event) == [.refused(serial: 7, isMapStale: true)])
-    }
-
     @Test func aCostlyBatchIsCutShort() {
         driver.send([.subscribe(client: 0, .pattern, (0..<1_000).map { Bytes("\($0)*".utf8) })])
         let request = HubRequest.publish(publication(String(repeating: "x", count: 1_000)))
@@ -208,7 +198,7 @@ private final class Driver {
         let header = MemberHeader(
             member: 1, tenure: 2, rosterNumber: 3, step: .resume(report), users: [4: "u"])
         let inputs: [HubInput] = [
-            .batch(batch(requests)), .departures([1, 2]), .memberBatch(header, batch(requests)),
+            .departures([1, 2]), .memberBatch(header, batch(requests)),
             .release(1), .leave,
         ]
         for input in inputs {
@@ -224,8 +214,8 @@ private final class Driver {
                     serial: 1, tenure: 2, standing: .admitted, results: results, positions: [3: 4])),
             .joined(HubWelcome(tenure: 1, roster: roster, position: 2, missed: [publication("a")])),
             .roster(roster), .dropped([1]), .sealed(1, finalSeat: seat),
-            .message(publication("a")), .results(serial: 1, results),
-            .refused(serial: 2, isMapStale: true), .ended(term(3)),
+            .message(publication("a")),
+            .refused(serial: 2, isMapStale: true),
         ]
         for event in events { try check(event, event.encode(into:), HubEvent.init(from:)) }
     }

@@ -98,11 +98,9 @@ import Testing
             for replica in placement.members { add(replica, isFirst: replica <= ReplicaID(3)) }
         }
 
-        /// With a keeper of level 6.
         func replaceKeeper() {
             worker = AntiEntropyWorker(
                 of: .all, ShardID(1), policy: QuorumPolicy(), placement: placement, now: now)
-            worker.resumesCopies = true
         }
 
         func add(_ replica: ReplicaID, isFirst: Bool) {

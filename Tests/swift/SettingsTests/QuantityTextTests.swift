@@ -75,16 +75,6 @@ import Testing
         #expect(SizeText.warning(for: "0") == nil && SizeText.warning(for: "4KiB") == nil)
     }
 
-    /// Old spellings and invalid ones pass unchanged, so that the audit log and errors quote the user.
-    @Test func newSpellingsAreTranslatedForOlderDaemons() {
-        #expect(
-            ["1h30m", "1.5s", "10S", "5000000us", "60s", "5", "soon"].map(DurationText.portable)
-                == ["90m", "1500ms", "10s", "5s", "60s", "5", "soon"])
-        #expect(
-            ["1.5GiB", "4Gi", "5G", "1PiB", "1024MiB", "10", "none"].map(SizeText.portable)
-                == ["1536MiB", "4GiB", "5GB", "1024TiB", "1024MiB", "10", "none"])
-    }
-
     @Test(arguments: [("1.5GiB", "1536MiB"), ("1G", "1GB"), ("1500", "1500B"), ("0", "0")])
     func generatedFilesNameTheUnit(text: String, written: String) throws {
         let kind = Setting.Kind.bytes(0...Int.max)

@@ -101,12 +101,6 @@ import Testing
         #expect(priced.shards[0].cost == cost && priced.heat[0].heat.time == 12_000)
     }
 
-    @Test func transactionalTablesAreSentWithoutCostsOrVitals() throws {
-        var sent = heartbeat(cost: nil, vitals: nil)
-        sent.load?.transactionalTables = [TableID(3), TableID(9)]
-        #expect(try decoded(encoded(sent)) == sent)
-    }
-
     @Test func vitalsAreDecodedWithBounds() throws {
         let bytes = encoded(
             heartbeat(cost: nil, vitals: NodeVitals(window: Nanoseconds(.max), stalled: .max)))

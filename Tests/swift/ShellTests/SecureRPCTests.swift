@@ -109,7 +109,7 @@ private final class Talker: RPCConnectionDelegate {
         (
             .node, .node,
             [
-                .peerMessages, .snapshotChunk, .snapshotAck, .shardRead, .shardRecords,
+                .peerMessages, .shardRead, .shardRecords,
                 .backupProgress, .quorumRequests, .quorumResponses, .pullRequest, .pullResponse,
                 .transferNotice, .strain, .witness,
             ]

@@ -198,7 +198,7 @@ import WireProtocol
             let envelope = PeerMessage(
                 group: GroupID(1), from: ReplicaID(2), to: ReplicaID(3), message: message)
             var writer = ByteWriter()
-            envelope.encode(into: &writer, for: .highest)
+            envelope.encode(into: &writer)
             let decode = { (bytes: Bytes) throws(DatabaseError) -> PeerMessage in
                 try ByteReader.decode(bytes) { (reader) throws(DatabaseError) in
                     try PeerMessage(from: &reader)

@@ -23,7 +23,7 @@ struct TableDescription {
         do throws(ClientError) {
             reply = try router.call([Bytes("KV.DESCRIBE".utf8), name], deadline: deadline)
         } catch {
-            guard LegacyText.isMissingTable(error.message) else { throw Failure(error) }
+            guard FrozenText.isMissingTable(error.message) else { throw Failure(error) }
             return nil
         }
         try self.init(reply)

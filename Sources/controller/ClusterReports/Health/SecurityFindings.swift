@@ -22,7 +22,7 @@ extension ClusterViews {
         let security = controller.security
         let state = security.state
         var findings: [Finding] = []
-        if controller.effectiveSecurity.mode == .open {
+        if controller.security.state.mode == .open {
             findings.append(
                 Finding(
                     .authenticationOff, .notice,

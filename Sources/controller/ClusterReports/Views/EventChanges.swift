@@ -140,7 +140,7 @@ struct TableChanges {
         for command in commands
         where ["table.create", "table.grow", "table.drop"].contains(command.verb) {
             let arguments = Bytes(command.arguments.utf8)[...]
-            let isDone = command.knownOutcome == .done || LegacyText.isStillRunning(command.text)
+            let isDone = command.knownOutcome == .done || FrozenText.isStillRunning(command.text)
             guard isDone || command.knownOutcome == .unknown, let name = Self.name(in: arguments)
             else { continue }
             let isLax =

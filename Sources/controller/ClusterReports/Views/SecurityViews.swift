@@ -31,7 +31,7 @@ extension ClusterViews {
         strangers: [StrangerView], describe: (CertificateAuthority) -> AuthorityView
     ) -> SecurityView {
         let security = controller.security
-        let state = controller.effectiveSecurity
+        let state = controller.security.state
         let obstacles = security.cutOff(controller.securityMembers, at: wallClock)
         let admins = state.users.filter {
             $0.isEnabled && $0.role == .admin && !$0.passwords.isEmpty

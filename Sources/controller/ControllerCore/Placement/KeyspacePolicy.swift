@@ -17,7 +17,7 @@ public struct KeyspacePolicy {
     private static let restrictionsOfSplit =
         "scripts, blocking pops and other commands or transactions on collections fail unless all their keys "
         + "are in one shard; each list, set, sorted set and stream is limited to 1 MiB and rewritten by every change; "
-        + "a hash above 32 KiB becomes a table, which cannot expire or be renamed, or else is limited to 1 MiB"
+        + "each hash is limited to 1 MiB too"
 
     private let table: TableID?
     private let isSplitAllowed: Bool

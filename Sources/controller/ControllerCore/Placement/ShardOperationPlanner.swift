@@ -343,7 +343,7 @@ public struct ShardOperationPlanner {
     /// Throws if the start and end keys of `range` are too large for a group or the metadata store to hold.
     private func checkBounds(_ range: KeyRange) throws(DatabaseError) {
         let objection = range.sizeError(
-            at: cluster.formatVersion, recordBytesMax: cluster.settings.recordBytesMax)
+            recordBytesMax: cluster.settings.recordBytesMax)
         if let objection { throw objection }
     }
 

@@ -6,8 +6,7 @@ import ShardCore
 enum TableRules {
     /// Returns why the table cannot be created as requested, or nil if it can.
     static func objection(
-        to request: TableRequest, splitBytesMax: Int, recordBytesMax: Int = .max,
-        at formatVersion: FormatVersion
+        to request: TableRequest, splitBytesMax: Int, recordBytesMax: Int = .max
     ) -> DatabaseError? {
         guard
             case .create(
@@ -73,7 +72,7 @@ enum TableRules {
         case .range:
             return objection(to: splits, bytesMax: splitBytesMax)
                 ?? ranges(of: partitioning, splits: splits).lazy
-                .compactMap { $0.sizeError(at: formatVersion, recordBytesMax: recordBytesMax) }
+                .compactMap { $0.sizeError(recordBytesMax: recordBytesMax) }
                 .first
         }
     }

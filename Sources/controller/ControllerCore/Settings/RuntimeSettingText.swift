@@ -1,18 +1,15 @@
 import SettingsCore
 
-/// Formats and parses runtime settings for controllers of any release. Names that this release does
+/// Formats and parses runtime settings for controllers of this and the previous release. Names that this release does
 /// not know get no special treatment.
 public struct RuntimeSettingText {
     private let setting: RuntimeSetting?
     private let unsetText: String?
 
-    /// Creates a formatter for the setting `name`. `listed` has the names of all settings that the controller lists, if
-    /// known, and is used to detect a controller of an older release.
-    public init(name: String, listed: [String]? = nil) {
+    /// Creates a formatter for the setting `name`.
+    public init(name: String) {
         setting = RuntimeSetting.named(RuntimeSettingAliases.canonicalName(name))
-        // Earlier controllers apply the listed default. They are recognized by a setting that they lack.
-        let addedWithIt: RuntimeSetting = setting == .splitRate ? .balanceBudget : .copyRate
-        unsetText = listed?.contains(addedWithIt.name) == false ? nil : setting?.unsetText
+        unsetText = setting?.unsetText
     }
 
     /// Converts a value that an operator typed into the text to send to the controller, which validates it. A reset is

@@ -42,7 +42,7 @@ enum TableCatalog {
         else { return }
         if let objection = TableRules.objection(
             to: request, splitBytesMax: cluster.settings.splitBytesMax,
-            recordBytesMax: cluster.settings.recordBytesMax, at: cluster.formatVersion)
+            recordBytesMax: cluster.settings.recordBytesMax)
         {
             return outbox.respond(waiter.request, objection)
         }

@@ -159,7 +159,7 @@ enum TableProcedureRunner {
                     waiter, .unavailable,
                     "table \(procedure.table.name) is still being "
                         + (procedure.isDrop ? "dropped" : "created")
-                        + "; the request timed out, but the change \(LegacyText.stillRunningSuffix)",
+                        + "; the request timed out, but the change \(FrozenText.stillRunningSuffix)",
                     &outbox)
             }
             cluster.tables.update(procedure.table.id) { procedure in

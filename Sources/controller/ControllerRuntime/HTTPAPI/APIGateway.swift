@@ -186,7 +186,7 @@ final class APIGateway {
     static func markingUnknownOutcome(_ json: Bytes) -> Bytes {
         struct Failure: Decodable { var message: String }
         guard let failure: Failure = try? AdminJSON.decode(json),
-            APIRoute.errorCode(in: json) == .unavailable, LegacyText.isStillRunning(failure.message)
+            APIRoute.errorCode(in: json) == .unavailable, FrozenText.isStillRunning(failure.message)
         else { return json }
         return AdminJSON.encode(AdminFailure(DatabaseError(.unknownOutcome, failure.message)))
     }

@@ -108,7 +108,7 @@ struct SecurityVerbs {
         let controller = try context.controller()
         guard
             controller.security.state.number > 0
-                || controller.effectiveSecurity.mode == .open
+                || controller.security.state.mode == .open
         else {
             throw DatabaseError(
                 .unavailable, "the cluster is still initializing its CA: try again in a few seconds"

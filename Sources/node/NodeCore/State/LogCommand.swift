@@ -27,8 +27,8 @@ public enum LogCommand: Hashable, Sendable {
     }
 
     /// Throws if a command of `count` bytes, without its header, is too large.
-    private static func check(_ count: Int, at formatVersion: FormatVersion) throws(DatabaseError) {
-        let most = Limits.shardCommandBytesMax(at: formatVersion)
+    private static func check(_ count: Int) throws(DatabaseError) {
+        let most = Limits.shardCommandBytesMax
         guard count <= most else {
             throw DatabaseError(
                 .refused,
@@ -37,7 +37,7 @@ public enum LogCommand: Hashable, Sendable {
     }
 
     /// Encodes the command for the group's log. Throws if it is too large.
-    public func encoded(for group: GroupID, at formatVersion: FormatVersion) throws(DatabaseError)
+    public func encoded(for group: GroupID) throws(DatabaseError)
         -> Bytes
     {
         var value = ByteWriter()
@@ -62,7 +62,7 @@ public enum LogCommand: Hashable, Sendable {
         case .sourceRevived(let shard, let importing):
             (code, id, epoch) = (.sourceRevived, shard, importing)
         }
-        try Self.check(value.count, at: formatVersion)
+        try Self.check(value.count)
         var writer = ByteWriter(reserving: OperationEncoding.headerByteCount + value.count)
         value.bytes.withUnsafeBytes {
             writer.writeOperationEncoding(

@@ -136,10 +136,10 @@ final class ShardTransfer {
 
     private func propose(_ blocks: [RecordBlock], _ command: LogCommand, _ summary: SliceSummary) {
         do throws(DatabaseError) {
-            let bytes = try command.encoded(for: replica.group, at: context.formatVersion)
+            let bytes = try command.encoded(for: replica.group)
             if sawRevivedSource, !replica.store.contents.importHints.hasRevivedSource(core.shard) {
                 let mark = try LogCommand.sourceRevived(core.shard, core.epoch)
-                    .encoded(for: replica.group, at: context.formatVersion)
+                    .encoded(for: replica.group)
                 try services.writes.enqueue(unawaited: mark)
             }
             for block in blocks {

@@ -40,7 +40,8 @@ final class PeerLink {
     static func admits(behind unsentBytes: Int, of all: some Sequence<Int>, within totalMax: Int)
         -> Bool
     {
-        unsentBytes < backlogBytesMin || unsentBytes < backlogBytesMax && all.reduce(0, +) < totalMax
+        unsentBytes < backlogBytesMin
+            || unsentBytes < backlogBytesMax && all.reduce(0, +) < totalMax
     }
 
     var isOpen: Bool { client?.connection != nil }
@@ -55,7 +56,7 @@ final class PeerLink {
         }
         if frameStart < 0 { frameStart = Frame.begin(.peerMessages, in: &output) }
         let messageStart = output.count
-        message.encode(into: &output, for: .highest)
+        message.encode(into: &output)
         if output.count - frameStart > Self.frameBytes {
             Frame.end(frameStart, of: .peerMessages, lastMessage: messageStart, in: &output)
             frameStart = -1

@@ -181,7 +181,6 @@ final class AntiEntropyWorkers {
         }
         kept.update(shard) { entry in
             entry.worker.setPlacement(held.placement)
-            entry.worker.resumesCopies = true
             entry.isPaused = held.placement.joiningOwner.map(replica.snapshots.isHeld) ?? false
             entry.worker.setUnreachable(away, now: context.now)
             entry.worker.pageBytes = IOGrant(rate: entry.scheduler.rate(of: .move)).chunkBytes

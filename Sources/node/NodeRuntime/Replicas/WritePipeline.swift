@@ -261,7 +261,7 @@ final class WritePipeline {
     /// Queues a control command, such as a shard change, for the log. Throws if it is too large or the queue is
     /// full.
     func enqueue(_ command: LogCommand, waiter: Waiter) throws(DatabaseError) {
-        let isQueued = try command.encoded(for: store.group, at: context.formatVersion)
+        let isQueued = try command.encoded(for: store.group)
             .withUnsafeBytes {
                 bytes in
                 HandoverStep(command) == nil

@@ -34,7 +34,7 @@ final class ResyncProposer {
         do throws(DatabaseError) {
             let command = LogCommand.resync(reference: replica.id)
             try replica.enqueue(
-                unawaited: command.encoded(for: replica.group, at: context.formatVersion))
+                unawaited: command.encoded(for: replica.group))
             log.notice(
                 "replicas may differ after an unsafe quorum recovery: resynchronizing followers from the leader",
                 [group])

@@ -172,7 +172,7 @@ enum EventReport {
         if text.isEmpty { text = TextTable.plain(command.text) }
         // The text of a refusal already states the outcome.
         let isRefusal =
-            entry.events.first.map { $0.type == "refused" } ?? LegacyText.isRefusal(text)
+            entry.events.first.map { $0.type == "refused" } ?? FrozenText.isRefusal(text)
         if command.knownOutcome != .done, command.knownOutcome != .refused || !isRefusal {
             text = text.isEmpty ? command.outcome : "\(command.outcome): \(text)"
         }

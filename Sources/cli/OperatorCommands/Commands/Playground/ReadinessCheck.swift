@@ -96,7 +96,7 @@ struct ReadinessCheck {
         let log = try? controllers.call(
             API.ListDecisions(node: name), deadline: Deadline(seconds: 1))
         return (log?.decisions ?? []).contains { entry in
-            entry.event?.type == "nodeRemoved" || LegacyText.isNodeRemoval(entry.text)
+            entry.event?.type == "nodeRemoved" || FrozenText.isNodeRemoval(entry.text)
         }
     }
 

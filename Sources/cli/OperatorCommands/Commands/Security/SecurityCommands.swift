@@ -228,7 +228,7 @@ enum SecurityReport {
     /// directory to store one, and only its log says so.
     static func missingDirectoryHint(_ status: SecurityView) -> [String] {
         let names = status.obstacles.filter {
-            $0.kind == "router" && LegacyText.isMissingCertificate($0.reason)
+            $0.kind == "router" && FrozenText.isMissingCertificate($0.reason)
         }.map { TextTable.plain($0.name) }
         guard !names.isEmpty else { return [] }
         return [

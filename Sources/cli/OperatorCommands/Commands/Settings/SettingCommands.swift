@@ -59,15 +59,14 @@ enum SettingCommands {
                     ?? "there is no setting \(name)" + Suggestion.text(for: name, in: names)
                     + "\nsee: kvctl config list")
         }
-        return (setting, RuntimeSettingText(name: name, listed: names))
+        return (setting, RuntimeSettingText(name: name))
     }
 }
 
 enum SettingReport {
     static func lines(_ settings: [SettingView], _ palette: Palette) -> [String] {
-        let names = settings.map(\.name)
-        return palette.table(settings, ["SETTING", "VALUE", "DEFAULT", "MEANING"]) { setting in
-            let text = RuntimeSettingText(name: setting.name, listed: names)
+        palette.table(settings, ["SETTING", "VALUE", "DEFAULT", "MEANING"]) { setting in
+            let text = RuntimeSettingText(name: setting.name)
             let value = text.shown(setting.value, isDefault: setting.isDefault)
             return [
                 setting.name, setting.isDefault ? value : palette.warning(value + " *"),

@@ -40,13 +40,6 @@ final class EtcdRollbackDetector {
         }
     }
 
-    /// Returns the etcd key prefix under which this controller last saw its metadata, from the `seen` file in
-    /// `directory`; nil if it has seen none.
-    static func knownPrefix(in directory: String) -> String? {
-        let bytes = try? DurableFile.read(directory + "/seen")
-        return bytes.flatMap { Record(String(decoding: $0, as: UTF8.self)) }?.prefix
-    }
-
     /// Ends the background writes, and saves `last` as the last seen cluster and revision. If `last` is nil, the file
     /// stays as it is.
     func close(_ last: (cluster: UInt64, revision: Revision)?) {

@@ -21,7 +21,7 @@ extension MetadataRaftNode: MetadataRaftOutlet {
             PeerMessage(
                 group: MetadataReplica.group, from: identity.replica, to: replica,
                 message: message
-            ).encode(into: &$0, for: .lowest)
+            ).encode(into: &$0)
         }
     }
 

@@ -209,7 +209,7 @@ final class KeyspaceConnection: KeyServer {
     func describe(table: Bytes) throws(Failure) -> TableDescription? {
         let reply = try replies(to: [redis("KV.DESCRIBE") + [table]])[0]
         if case .error(let message) = reply {
-            guard LegacyText.isMissingTable(message) else { throw Failure(key: table, message) }
+            guard FrozenText.isMissingTable(message) else { throw Failure(key: table, message) }
             return nil
         }
         let description = try TableDescription(reply)

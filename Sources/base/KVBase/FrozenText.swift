@@ -1,9 +1,6 @@
-// The messages that programs identify by their text, because releases 0.1 to 0.3 send or store no code for them.
-
-/// Error texts that are frozen, because older peers parse them. A new distinction gets an
-/// `ErrorCode`, a `DatabaseError.Reason` or a JSON field instead. `LegacyEvents` does the same for
-/// the event log.
-public enum LegacyText {
+/// Error texts that programs identify by their text, because release 0.5 sends or stores no code for them. A new
+/// distinction gets an `ErrorCode`, a `DatabaseError.Reason` or a JSON field instead.
+public enum FrozenText {
     /// Starts the message of `ErrorCode.isTable`. The table's id follows.
     public static let isTablePrefix = "the name is that of table "
     /// The end of the error message for a table change that continues after its request has timed out. The audit log
@@ -16,11 +13,6 @@ public enum LegacyText {
 
     public static func isStillRunning(_ message: String) -> Bool {
         message.hasSuffix(stillRunningSuffix)
-    }
-
-    /// Whether a controller's error `message` says that it is too old to know the admin call `verb`.
-    public static func isUnknownVerb(_ message: String, _ verb: String) -> Bool {
-        message.contains("no verb \(verb)")
     }
 
     /// Whether a daemon's `reason` in the security status says that it has no certificate.
