@@ -162,7 +162,7 @@ class Rangekeeper(Server):
                  "--port-base", self.port, "--nodes", 3, "--spares", 0, *self.flags)
         self.wait_until((self.cluster / "playground.json").exists)
         self.wait_until(lambda: subprocess.run(
-            [self.kvctl, "wait", "--dir", self.cluster, "--timeout", "5s"], capture_output=True,
+            [self.kvctl, "cluster", "wait", "--dir", self.cluster, "--timeout", "5s"], capture_output=True,
             check=False).returncode == 0)
 
     def pids(self) -> list[int]:
@@ -212,7 +212,7 @@ class BackedUpRangekeeper(Rangekeeper):
 
     def stored(self) -> int:
         """Bytes of the backup, once it has everything that was put."""
-        subprocess.run([self.kvctl, "data-backup", "now", "--dir", self.cluster], capture_output=True,
+        subprocess.run([self.kvctl, "backup", "now", "--scope", "data", "--dir", self.cluster], capture_output=True,
                        check=True)
         return sum(path.stat().st_size for path in self.backup.rglob("*") if path.is_file())
 

@@ -52,14 +52,14 @@ class Cluster:
         return next(node["pid"] for node in info["nodes"] if node["name"] == name)
 
     def groups(self):
-        return self.json("groups")["groups"]
+        return self.json("group", "list")["groups"]
 
     def leader(self):
-        shard = self.json("shards", TABLE)["shards"][0]
+        shard = self.json("shard", "list", TABLE)["shards"][0]
         return next(group["leader"] for group in self.groups() if group["id"] == shard["group"])
 
     def is_settled(self):
-        nodes = self.json("nodes")["nodes"]
+        nodes = self.json("node", "list")["nodes"]
         if any(node["state"] not in ("up", "spare") for node in nodes):
             return False
         return all(group["leader"] and all(

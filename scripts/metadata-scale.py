@@ -256,7 +256,7 @@ def restore(cluster):
     answer_as_nodes(holdings)
     began = time.monotonic()
     child = subprocess.Popen(
-        [cluster.binaries / "kvctl", "restore", "--from", backup, "--into", cluster.directory / "c1",
+        [cluster.binaries / "kvctl", "metadata", "restore", "--from", backup, "--into", cluster.directory / "c1",
          "--name", "c1", "--peers", f"c1={cluster.rpc['c1']}", "-o", "json", "--request-timeout",
          "60s"], stdout=subprocess.PIPE, text=True)
     cluster.processes["kvctl"] = child

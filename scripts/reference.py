@@ -33,14 +33,12 @@ class Flag(TypedDict):
     value: str | None
     choices: list[str]
     summary: str
-    replacedBy: str | None
 
 
 class Command(TypedDict):
     name: str
     summary: str
     aliases: list[str]
-    replacedBy: str | None
     arguments: list[Argument]
     flags: list[Flag]
 
@@ -83,31 +81,29 @@ def argument_usage(argument: Argument) -> str:
     return usage if argument["isRequired"] else f"[{usage}]"
 
 
-def command_row(command: Command, former: set[str]) -> list[str]:
+def command_row(command: Command) -> list[str]:
     usage = code(" ".join([command["name"], *map(argument_usage, command["arguments"])]))
-    if short_forms := [alias for alias in command["aliases"] if alias not in former]:
+    if short_forms := command["aliases"]:
         usage += f" (or {code(*short_forms)})"
-    current = [flag for flag in command["flags"] if flag["replacedBy"] is None]
-    return [usage, plain(command["summary"]), code(*map(flag_usage, current))]
+    return [usage, plain(command["summary"]), code(*map(flag_usage, command["flags"]))]
 
 
 def without_aliases(commands: list[Command]) -> list[Command]:
-    """A short form has an entry of its own, after that of the full name. So has a former name."""
+    """A short form has an entry of its own, after that of the full name."""
     kept: list[Command] = []
     for command in commands:
-        if not command["replacedBy"] and not any(command["name"] in earlier["aliases"] for earlier in kept):
+        if not any(command["name"] in earlier["aliases"] for earlier in kept):
             kept.append(command)
     return kept
 
 
 def commands_page(description: Help) -> str:
     commands = sorted(without_aliases(description["commands"]), key=lambda command: command["name"].split())
-    former = {command["name"] for command in description["commands"] if command["replacedBy"]}
     return page(
         "kvctl commands", "`kvctl help -o json`",
         "`kvctl NOUN VERB --help` explains each flag, with its default, and gives examples. "
         "[Using kvctl](kvctl.md) covers connections, output and exit codes.",
-        table(["command", "purpose", "flags"], [command_row(command, former) for command in commands]),
+        table(["command", "purpose", "flags"], [command_row(command) for command in commands]),
         "## Global flags",
         table(["flag", "meaning"], [[code(flag_usage(flag)), plain(flag["summary"])] for flag in description["flags"]]))
 

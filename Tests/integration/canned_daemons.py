@@ -14,7 +14,7 @@ import time
 
 import fake_telemetry as telemetry
 from conftest import run
-from fake_cluster import HELLO, HIGHEST, blob, frame, sequence
+from fake_cluster import HELLO, blob, frame, sequence
 
 ROUTER = 2
 #: The most that a page has.
@@ -62,7 +62,7 @@ class CannedDaemons:
         self.writers.append(writer)
         greeting = struct.pack("<BQII", ROUTER, self.cluster, 0, 0) + blob(name) + sequence([*map(blob, addresses), blob(self.version),
                                                                                               blob(telemetry.FEATURE)])
-        writer.write(frame(HELLO, greeting, (1, HIGHEST)))
+        writer.write(frame(HELLO, greeting))
         self.tasks.append(asyncio.create_task(self.send_telemetry(writer)))
         return reader, writer
 

@@ -129,7 +129,7 @@ class Writer:
 
 
 class Collections(Clients):
-    """Needs format version 6 and `create_sharded_database`. `routers` returns those that clients may use now."""
+    """Needs `create_sharded_database`. `routers` returns those that clients may use now."""
 
     def __init__(self, cluster: Cluster, routers: Callable[[], list[Address]], seed: int, pause: float,
                  databases: tuple[int, ...] = DATABASES) -> None:

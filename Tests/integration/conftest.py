@@ -23,6 +23,8 @@ import redis
 from harness import logs, tuning
 from harness.shared import made_once
 from harness.skips import require_privileges
+from harness.spellings import former_words
+from harness.versions import FIRST, FORMATS
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 
@@ -155,9 +157,11 @@ class Cluster:
 
     def up_after(self, released):
         """Starts it anew after programs of a released version have founded it, as an upgrade does: a new cluster
-        is at the highest level, this one stays at theirs for a day."""
+        is at the highest level, this one stays at the lowest for a day."""
         self.binaries = released / "programs"
         self.up()
+        if released.name != FIRST:
+            self.wait_until_risen()
         self.down()
         self.binaries = BINARIES
         return self.up()
@@ -194,6 +198,10 @@ class Cluster:
     # Asking
 
     def kvctl(self, *arguments, **options):
+        """Takes today's names of commands, also for the kvctl of an older release."""
+        # Unpacked releases are in directories that are named after their versions.
+        if FORMATS.get(self.binaries.parent.name, FORMATS["0.5"]) < FORMATS["0.5"]:
+            arguments = former_words(arguments)
         return run("kvctl", *arguments, "--dir", self.directory, binaries=self.binaries,
                    env=self.tuning.environment | self.environment | options.pop("env", {}), **options)
 
@@ -227,7 +235,7 @@ class Cluster:
             retry=Retry(NoBackoff(), 0), **options)
 
     def groups(self):
-        return self.json("groups")["groups"]
+        return self.json("group", "list")["groups"]
 
     def groups_reported_since(self, moment):
         """Fails until each leader has sent a heartbeat after `moment`: an earlier one misses the latest writes."""
@@ -235,7 +243,7 @@ class Cluster:
         time.sleep(max(0, moment + HEARTBEAT_SECONDS - time.monotonic()))
         # Before the question: the time that kvctl takes must not make an old heartbeat look new.
         waited = (time.monotonic() - moment) * 1000
-        ages = {node["name"]: node["heartbeatAgeMillis"] for node in self.json("nodes")["nodes"]}
+        ages = {node["name"]: node["heartbeatAgeMillis"] for node in self.json("node", "list")["nodes"]}
         groups = self.groups()
         for group in groups:
             assert group["leader"], group
@@ -245,7 +253,7 @@ class Cluster:
 
     def group_of(self, table):
         """The group that holds the only shard of `table`."""
-        shards = self.json("shards", table)["shards"]
+        shards = self.json("shard", "list", table)["shards"]
         assert len(shards) == 1, shards
         return next(group for group in self.groups() if group["id"] == shards[0]["group"])
 
@@ -351,9 +359,9 @@ def fresh_cluster(tmp_path):
 
 
 @pytest.fixture
-def upgraded_cluster(tmp_path, first_release):
-    """The same, which was just upgraded from the first release."""
-    yield from _running(tmp_path / "cluster", released=first_release)
+def upgraded_cluster(tmp_path, latest_release):
+    """The same, which was just upgraded from the latest release."""
+    yield from _running(tmp_path / "cluster", released=latest_release)
 
 
 class StallableCluster(Cluster):

@@ -93,15 +93,15 @@ settings: {json.dumps(settings)}
 
     def move_leader(self, table, host):
         """Gives a new host a replica of the table, and its leadership. The balancer may be doing the same."""
-        node, number = f"node-{host}", self.json("shards", table)["shards"][0]["group"]
+        node, number = f"node-{host}", self.json("shard", "list", table)["shards"][0]["group"]
 
         def step():
-            (group,) = (group for group in self.json("groups")["groups"] if group["id"] == number)
+            (group,) = (group for group in self.json("group", "list")["groups"] if group["id"] == number)
             if group["leader"] == node:
                 return True
             if all(replica["node"] != node for replica in group["replicas"]):
                 self.kvctl("replace", "--group", number, "--replica", "node-db3", "--with", node, "--wait")
-            return self.kvctl("transfer", number, node, "--wait")
+            return self.kvctl("group", "transfer-leader", number, node, "--wait")
         wait_for(step, 120, f"the leader of {table} on {host}")
 
     def assert_members(self, hosts=THREE):
@@ -162,8 +162,8 @@ settings: {json.dumps(settings)}
 
     def assert_backed_up(self):
         self.kvctl("table", "create", "orders")
-        self.kvctl("put", "orders", "first", "paid")
+        self.kvctl("record", "put", "orders", "first", "paid")
         self.kvctl("backup", "now")
         assert self.json("backup", "status")["isEncrypted"]
         self.kvctl("backup", "verify", "--from", self.bucket.place(), "--credentials", "s3.credentials", "--key", "backup.key")
-        self.kvctl("data-backup", "drill", "orders", "--wait")
+        self.kvctl("backup", "drill", "orders", "--wait")

@@ -7,11 +7,12 @@ their behaviour by `FakeNode.behave`, which sees each operation before it is don
 import asyncio
 import bisect
 import ctypes
+import io
 import struct
 import threading
 import time
 
-from harness.versions import HIGHEST_FORMAT
+from harness.versions import HIGHEST_FORMAT, LOWEST_FORMAT
 
 HELLO, REQUESTS, RESPONSES = 1, 2, 3
 WATCH_MAP, MAP_UPDATE, UNREACHABLE, GOODBYE = 12, 13, 16, 17
@@ -19,14 +20,15 @@ TABLE_REQUEST, TABLE_RESPONSE = 18, 19
 STANDING, PING, PONG, CLIENT_HEAT = 40, 43, 44, 58
 GET, PUT, DELETE, LIST = 1, 2, 3, 4
 UPDATE, UPDATE_NAME, LOOK, TRANSACT = 5, 6, 7, 8
+LOOK_AT_MANY, EXECUTE, QUERY = 9, 10, 11
+#: Why a program ended.
+FINISHED, CONFLICT, CLAIMED = 0, 1, 2
 CONDITIONAL, WANTS_PREVIOUS, QUORUM, WITHOUT_VALUE, NUMBERED = 1, 2, 4, 8, 64
 CONDITION_FAILED, NOT_LEADER, STALE_EPOCH, UNAVAILABLE = 5, 6, 7, 8
 TABLE_NOT_FOUND, TABLE_EXISTS = 3, 4
 INVALID, TOO_LARGE, REFUSED, WRONG_KIND, IS_TABLE = 1, 2, 14, 17, 18
 #: The table of names, and flags of its records: a deadline, a small hash, and the claim of a table.
 NAMES, HAS_DEADLINE, HASH, CLAIM = "_keys", 2, 4, 8
-#: Bytes above which a small hash is to become a table.
-SMALL_HASH_BYTES = 32 << 10
 CLUSTER = 0x1234
 
 # In Python the checksum of a megabyte takes much of a request's deadline.
@@ -40,10 +42,12 @@ def crc32c(data):
 
 #: The level that today's programs know. A cluster admits nobody who does not know its own.
 HIGHEST = HIGHEST_FORMAT
+LOWEST = LOWEST_FORMAT
 
 
-def frame(kind, body, levels=(0, 0)):
-    """`levels`: the lowest and the highest that a hello tells; the first release tells none."""
+def frame(kind, body, levels=None):
+    """`levels`: the lowest and the highest that a hello tells; by default those of today's programs."""
+    levels = levels or ((LOWEST, HIGHEST) if kind == HELLO else (0, 0))
     rest = struct.pack("<BBBB", kind, 1, levels[1], levels[0]) + body
     return struct.pack("<II", len(body), crc32c(rest)) + rest
 
@@ -100,7 +104,7 @@ class Operation:
 
     @property
     def is_write(self):
-        return self.code in (PUT, DELETE, UPDATE, UPDATE_NAME, TRANSACT)
+        return self.code in (PUT, DELETE, UPDATE, UPDATE_NAME, TRANSACT, EXECUTE)
 
 
 def update_name(record, encoded):
@@ -120,8 +124,6 @@ def update_name(record, encoded):
         is_met = not options & (1 if existed else 2)
         new = reader.data[reader.at :]
         return 0, new if is_met else record, bytes([existed | (not is_met) << 1, 0]) + bytes(4)
-    if action & 127 == 1:  # fields
-        return update_fields(record, reader)
     error, new, answer = update_value(record, reader)
     return error, new, answer if error else answer + bytes(4)
 
@@ -158,27 +160,69 @@ def update_value(record, reader):
     return 0, new, bytes([existed]) + optional(value)
 
 
-def update_fields(record, reader):
-    """The same for fields of a small hash, which have no deadlines here."""
+def read_commands(encoded):
+    """The words of each command in RESP."""
+    stream = io.BytesIO(encoded)
+    while head := stream.readline():
+        yield [stream.read(int(stream.readline()[1:]) + 2)[:-2] for _ in range(int(head[1:]))]
+
+
+def resp(value, version):
+    """A reply. A `str` is a whole line, with its type."""
+    if value is None:
+        return b"_\r\n" if version == 3 else b"$-1\r\n"
+    if isinstance(value, str):
+        return value.encode() + b"\r\n"
+    if isinstance(value, int):
+        return b":%d\r\n" % value
+    if isinstance(value, bytes):
+        return b"$%d\r\n%s\r\n" % (len(value), value)
+    head = b"*%d\r\n" % len(value)
+    if isinstance(value, dict):
+        head = b"%%%d\r\n" % len(value) if version == 3 else b"*%d\r\n" % (2 * len(value))
+        value = [one for pair in value.items() for one in pair]
+    return head + b"".join(resp(one, version) for one in value)
+
+
+def run_command(record, sequencer, command, *words):
+    """What a leader makes of a command on one name: the new record, and the reply. Only the commands and forms that the
+    tests of the router use are known. `sequencer` is that of a write."""
+    match command:
+        case b"SET":
+            return b"\0" + words[0], "+OK"
+        case b"INCRBY":
+            number = int(record[1:] if record else 0) + int(words[0])
+            return b"\0%d" % number, number
+        case b"DEL":
+            return None, int(record is not None)
     if record and not record[0] & HASH:
-        return WRONG_KIND, record, b"Operation against a key holding the wrong kind of value"
-    assert reader.take("B") == 0, "no condition for all fields is known here"
-    fields, answers = unpack_hash(record), []
-    for _ in range(reader.take("I")):
-        name = reader.blob()
-        before = b"\0" + fields[name] if name in fields else None
-        error, after, answer = update_value(before, reader)
-        if error:
-            return error, record, answer
-        answers.append(answer)
-        fields.pop(name, None)
-        if after is not None:
-            fields[name] = after[1:]
-    new = pack_hash(fields) if fields else None
-    if len(new or b"") > 1 << 20:
-        return TOO_LARGE, record, b"the hash would have too many bytes"
-    is_large = len(new or b"") > SMALL_HASH_BYTES
-    return 0, new, bytes([(record is not None) | 8 * is_large, 0]) + sequence(answers)
+        return record, "-WRONGTYPE Operation against a key holding the wrong kind of value"
+    fields = unpack_hash(record)
+    count = len(fields)
+    match command:
+        case b"HSET":
+            fields.update(zip(words[::2], words[1::2]))
+            reply = len(fields) - count
+        case b"HSETNX":
+            fields.setdefault(*words)
+            reply = len(fields) - count
+        case b"KV.PUT":
+            fields[words[0]] = words[1]
+            reply = b"%016x-%08x-%08x" % struct.unpack("<QII", sequencer)
+        case b"HINCRBY":
+            reply = int(fields.get(words[0], 0)) + int(words[1])
+            fields[words[0]] = b"%d" % reply
+        case b"HDEL":
+            reply = sum(fields.pop(field, None) is not None for field in words)
+        case b"HGET":
+            reply = fields.get(words[0])
+        case b"HLEN":
+            reply = count
+        case b"HGETALL":
+            reply = fields
+        case _:
+            reply = f"-ERR the fake node does not know {command.decode()}"
+    return pack_hash(fields) if fields else None, reply
 
 
 def pack_hash(fields):
@@ -303,11 +347,10 @@ def hello(role, node, name, cluster=CLUSTER):
 
 
 class FakeCluster:
-    """Three nodes, `groups` groups, group g led by node g (1, 2, ...). Plain keys need level 2."""
+    """Three nodes, `groups` groups, group g led by node g (1, 2, ...)."""
 
-    def __init__(self, groups=2, port=0, tables=(), level=1):
+    def __init__(self, groups=2, port=0, tables=()):
         self.port = port
-        self.level = level
         self.group_count = groups
         self.revision = 1
         self.tables = {}  # name -> (id, virtual ranges, [(shard, start, end, group, epoch)])
@@ -336,8 +379,12 @@ class FakeCluster:
         return asyncio.run_coroutine_threadsafe(coroutine, self.loop).result(10)
 
     def greeting(self, role, node, name):
-        levels = (0, 0) if self.level == 1 else (1, self.level)
-        return frame(HELLO, hello(role, node, name), levels)
+        return frame(HELLO, hello(role, node, name))
+
+    def standing(self):
+        """The controller acts, in the term of its revision, and the cluster is at the lowest format version."""
+        levels = struct.pack("<QBQ", max(1, self.revision >> 32), LOWEST, 0)
+        return frame(STANDING, b"\1" + blob("controller-1") + blob("") + levels)
 
     def close(self):
         async def end():
@@ -366,7 +413,7 @@ class FakeCluster:
     def apply(self, operation):
         if operation.code == LIST:
             return self._list(operation)
-        if operation.code == TRANSACT:
+        if operation.code in (TRANSACT, LOOK_AT_MANY):
             return response(operation.token, *self._transact(Reader(operation.value)))
         return response(operation.token, *self._carry_out(operation))
 
@@ -392,6 +439,8 @@ class FakeCluster:
         if known is None or known[4] != operation.epoch:
             return STALE_EPOCH, 0, bytes(16), b"another epoch"
         shard = self.records.setdefault(operation.shard, {})
+        if operation.code in (EXECUTE, QUERY):
+            return 0, 0, self._sequencer(), self._evaluate(shard, Reader(operation.value))
         before = shard.get(operation.key)
         found = 1 if before else 0
         if operation.code in (GET, LOOK):
@@ -427,6 +476,40 @@ class FakeCluster:
             shard.pop(operation.key, None)
         return 0, found if operation.flags & WANTS_PREVIOUS else 0, sequencer, b""
 
+    def _evaluate(self, shard, reader):
+        """The result of a program, as ProgramResult.swift has it."""
+        version, is_transaction, _, _, dropped = reader.take("BBBBI")
+        assert reader.take("IB") == (0, 0), "names of tables, or access rules"
+        watched = [(reader.blob(), reader.raw(16)) for _ in range(reader.take("I"))]
+        assert not reader.take("B"), "a blocking command"
+
+        def result(ending, replies=()):
+            return ending + sequence([blob(resp(reply, version)) for reply in replies]) + sequence([])
+
+        if any(shard.get(name, (None, bytes(16)))[1] != sequencer for name, sequencer in watched):
+            return result(bytes([CONFLICT]))
+        records, replies = dict(shard) if is_transaction else shard, []
+        for command, name, *words in read_commands(reader.blob()):
+            if len(name) > 1 << 20:
+                replies.append("-TOOLARGE the key is too long")
+                continue
+            record = records.get(name, (None,))[0]
+            if record and record[0] & CLAIM:
+                if record[1:] != struct.pack("<I", dropped):
+                    return result(bytes([CLAIMED]) + record[1:], () if is_transaction else replies)
+                record = None
+            sequencer = self._sequencer()
+            new, reply = run_command(record, sequencer, command.upper(), *words)
+            replies.append(reply)
+            if new is None:
+                records.pop(name, None)
+            elif new != record:
+                records[name] = (new, sequencer)
+        if is_transaction:
+            shard.clear()
+            shard.update(records)
+        return result(bytes([FINISHED]), replies)
+
     def _list(self, operation):
         reader = Reader(operation.value)
         parts = [reader.take("II") for _ in range(reader.take("I"))]
@@ -440,6 +523,9 @@ class FakeCluster:
             merged.update(self.records.get(number, {}))
         keys = sorted(merged)
         at = bisect.bisect_right(keys, start) if exclusive else bisect.bisect_left(keys, start)
+        if count_only == 2:
+            # A count in the order of routed keys goes to the end of its shards at once.
+            return response(operation.token, payload=struct.pack("<IB", len(keys) - at, 0) + blob(b"") + sequence([]))
         page, size = [], 0
         while at < len(keys) and len(page) < limit and size < bytes_max:
             if end is not None and keys[at] >= end:
@@ -479,7 +565,7 @@ class FakeCluster:
         return before
 
     def grow(self, name):
-        """A table takes the place of the small hash of that name. Nobody is told."""
+        """A table takes the place of the small hash of that name, as a router of release 0.5 asks. Nobody is told."""
         [shard] = self.add_table(name)
         fields = unpack_hash(self.claim(name, self.tables[name][0]))
         self.records[shard[0]] = {
@@ -562,9 +648,7 @@ class FakeCluster:
         try:
             await read_frame(reader)
             writer.write(self.greeting(3, 0, "controller-1"))
-            if self.level > 1:
-                levels = struct.pack("<QBQ", 1, self.level, 0)
-                writer.write(frame(STANDING, b"\1" + blob("controller-1") + blob("") + levels))
+            writer.write(self.standing())
             while True:
                 kind, body = await read_frame(reader)
                 self.kinds.add(kind)
@@ -597,11 +681,6 @@ class FakeCluster:
                 self.add_table(name, splits, ranges)
             elif not reader.take("B"):
                 error = bytes([TABLE_EXISTS]) + blob("the table exists")
-        elif kind == 4:
-            if name.encode() not in self.records.get(self.tables[NAMES][2][0][0], {}):
-                error = bytes([TABLE_NOT_FOUND]) + blob("there is no hash of that name")
-            elif name not in self.tables:
-                self.grow(name)
         elif name in self.tables:
             for shard in self.tables.pop(name)[2]:
                 self.records.pop(shard[0], None)

@@ -79,7 +79,7 @@ class QuorumCluster(FakeCluster):
         self.asked = []
         #: What a table was asked for with.
         self.wishes = {}
-        super().__init__(groups=1, tables=("led",), level=5)
+        super().__init__(groups=1, tables=("led",))
         for node in self.nodes:
             node.serves[QUORUM_REQUESTS] = self.answer_requests
         self.add_table("t", virtual_ranges=ranges)

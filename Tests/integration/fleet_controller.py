@@ -27,7 +27,7 @@ class FleetController:
             wait_for(lambda: time.sleep(0.5) or run("kvctl", "controller", "list", "--controllers", self.rpc).returncode == 0, 120, "a controller")
             with AdminClient(self.rpc) as self.client:
                 wait_for(lambda: time.sleep(0.5) or self.client.call("nodes")["ok"], 120, "a controller that acts")
-                # `kvsim metadata` writes format version 1.
+                # `kvsim metadata` does not write the highest format version.
                 upgraded = run("kvctl", "config", "set", "upgrade.after", "0s", "--controllers", self.rpc)
                 assert upgraded.returncode == 0, upgraded.stdout + upgraded.stderr
                 yield

@@ -313,7 +313,7 @@ class Lab:
         """A file with the CA certificate. The operator must be logged in."""
         file = self.directory / "authority.pem"
         if not file.exists():
-            file.write_text(self.kvctl("certs", "authority").stdout)
+            file.write_text(self.kvctl("certs", "ca").stdout)
         return file
 
     def redis(self, host="db1", port=6379, timeout=30, username=USER, password=PASSWORD):

@@ -192,7 +192,7 @@ def observe(cluster: Cluster, name: str, parts: list[Part], rates: dict[str, flo
           f"| {holds_from(is_even) or 'never'} | {percents(last)} | {10 * (served[-1] - served[-11]):.0f} |", flush=True)
     if "--verbose" in sys.argv:
         print(Counter(part.kind for part in parts), " / ".join(map(percents, windows[::WINDOW_SECONDS])),
-              cluster.kvctl("why", "--since", f"{PHASE_SECONDS + 2}s").stdout, sep="\n", file=sys.stderr)
+              cluster.kvctl("cluster", "why", "--since", f"{PHASE_SECONDS + 2}s").stdout, sep="\n", file=sys.stderr)
     return imbalance <= IMBALANCE_MAX and relief is not None and relief <= RELIEF_SECONDS_MAX
 
 

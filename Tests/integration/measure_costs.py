@@ -91,7 +91,7 @@ def cpu_time(cluster: Cluster, clients: Clients, names: Iterable[str], seconds: 
 def shard_times(cluster: Cluster, clients: Clients) -> dict[str, float]:
     """Waits for the nodes' current window to end, and returns each shard's CPU seconds in the heat map."""
     time.sleep(22)
-    return {name: sum(sum(row["amounts"]) for row in cluster.json("heat", table, "--by", "time")["rows"]) / 1e6
+    return {name: sum(sum(row["amounts"]) for row in cluster.json("load", "heat", table, "--by", "time")["rows"]) / 1e6
             for name, (_, table) in clients.items()}
 
 
@@ -108,7 +108,7 @@ def measure(cluster: Cluster, is_together: bool) -> None:
             actual[name] += cpu_time(cluster, alone, [name], 2, idle)
     total = cpu_time(cluster, reported, LOADS, 20, idle) if is_together else sum(actual.values())
     time.sleep(6)
-    percents = {client["name"]: client["nodesPercent"] for client in cluster.json("who", "--limit", "50")["clients"]}
+    percents = {client["name"]: client["nodesPercent"] for client in cluster.json("load", "who", "--limit", "50")["clients"]}
     shards = {name: seconds - loading[name] for name, seconds in shard_times(cluster, reported).items()}
     clients = {name: percents[table] for name, (_, table) in reported.items()}
     print("| load | operating system | client in `kvctl load who` | shard in `kvctl load heat` |\n|---|---|---|---|")

@@ -67,7 +67,7 @@ def lose(names):
 
 
 def in_zone(cluster, zone):
-    return [node["name"] for node in cluster.json("nodes")["nodes"] if node["zone"] == zone]
+    return [node["name"] for node in cluster.json("node", "list")["nodes"] if node["zone"] == zone]
 
 
 def come_back(cluster, name):
@@ -95,24 +95,24 @@ def double_records(cluster, _):
 
 #: Title; what the question is about; the question; how it is made to happen.
 EVENTS = {
-    "node": ("a node dies", leader, "whatif --lose {}", lose(lambda cluster, name: [name])),
-    "two": ("two nodes die at once", lambda cluster: f"{leader(cluster)},{leader(cluster, 1)}", "whatif --lose {}",
+    "node": ("a node dies", leader, "cluster whatif --lose {}", lose(lambda cluster, name: [name])),
+    "two": ("two nodes die at once", lambda cluster: f"{leader(cluster)},{leader(cluster, 1)}", "cluster whatif --lose {}",
             lose(lambda cluster, names: names.split(","))),
-    "rack": ("a rack is lost", lambda cluster: "zone-2", "whatif --lose {}", lose(in_zone)),
-    "spare": ("the spare dies", lambda cluster: "node-7", "whatif --lose {}", lose(lambda cluster, name: [name])),
+    "rack": ("a rack is lost", lambda cluster: "zone-2", "cluster whatif --lose {}", lose(in_zone)),
+    "spare": ("the spare dies", lambda cluster: "node-7", "cluster whatif --lose {}", lose(lambda cluster, name: [name])),
     "controller": ("the acting controller dies", lambda cluster: next(
-        one["name"] for one in cluster.json("controller", "list")["controllers"] if one["acting"]), "whatif --lose {}",
+        one["name"] for one in cluster.json("controller", "list")["controllers"] if one["acting"]), "cluster whatif --lose {}",
         lose(lambda cluster, name: [name])),
-    "load": ("the load doubles", lambda cluster: "2x", "whatif --load {}", lambda cluster, _: load(cluster, SECONDS)),
-    "add": ("two nodes join", lambda cluster: "2", "whatif --add {}",
+    "load": ("the load doubles", lambda cluster: "2x", "cluster whatif --load {}", lambda cluster, _: load(cluster, SECONDS)),
+    "add": ("two nodes join", lambda cluster: "2", "cluster whatif --add {}",
             lambda cluster, number: cluster.kvctl("playground", "add", "--count", number)),
-    "disk": ("a disk fills up", follower_with_a_disk, "whatif --fill {}",
+    "disk": ("a disk fills up", follower_with_a_disk, "cluster whatif --fill {}",
              lambda cluster, name: fill_up(cluster.daemons[name]["data"][0])),
-    "back": ("a node dies and comes back", leader, "whatif --lose {} --for 3s", come_back),
-    "both": ("a node dies, and two join", leader, "whatif --lose {} --add 2", lose_and_add),
-    "setting": ("a setting is changed", lambda cluster: "200", "whatif --set split.rate={}",
+    "back": ("a node dies and comes back", leader, "cluster whatif --lose {} --for 3s", come_back),
+    "both": ("a node dies, and two join", leader, "cluster whatif --lose {} --add 2", lose_and_add),
+    "setting": ("a setting is changed", lambda cluster: "200", "cluster whatif --set split.rate={}",
                 lambda cluster, rate: cluster.kvctl("config", "set", "split.rate", rate)),
-    "data": ("the records double", with_small_shards, "whatif --data {}", double_records),
+    "data": ("the records double", with_small_shards, "cluster whatif --data {}", double_records),
 }
 
 
@@ -146,9 +146,9 @@ def foretold(answer):
 
 def came(cluster, answer, file, since, bench):
     report = json.loads(bench.communicate()[0])
-    fact = cluster.json("whatif", "--compare", file)
+    fact = cluster.json("cluster", "whatif", "--compare", file)
     whole = f"; whole after {seconds(fact['fact'].get('wholeAfter'))}" if fact["fact"].get("replaced") else ""
-    entries = [one for one in cluster.json("story", "--since", "10m")["entries"] if one["at"] >= since]
+    entries = [one for one in cluster.json("cluster", "events", "--since", "10m")["entries"] if one["at"] >= since]
     stopped = unserved(sum(group["leader"] is None for group in cluster.groups()))
     return (f"clients wait {seconds(report['stallMicros']['max'] / 1_000)}{stopped}{whole}; {operations(entries)}; "
             f"replicas {spread([node.get('fact') for node in fact['nodes']])}")

@@ -25,9 +25,9 @@ def prepare(cluster: Cluster, work: Work) -> None:
     splits = [word for part in range(1, work.groups) for word in ("--split", f"{work.records * part // work.groups:016}")]
     do(cluster, "table", "create", "bench", *splits)
     taken = set()
-    for shard in cluster.json("shards", "bench")["shards"]:
+    for shard in cluster.json("shard", "list", "bench")["shards"]:
         if shard["group"] in taken:
-            do(cluster, "move", shard["id"], "--to", "new", "--no-wait")
+            do(cluster, "shard", "move", shard["id"], "--to", "new", "--no-wait")
             wait_for(lambda: all(one["step"] == "done" for one in cluster.json("ops", "list")["operations"]), 60, "a move")
         taken.add(shard["group"])
     with cluster.redis(timeout=60) as client:

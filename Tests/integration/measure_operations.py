@@ -120,7 +120,7 @@ def split() -> None:
                 result = cluster.kvctl("split", "bench", "--at", f"{work.records // 2:016}", "--copy", "--wait", timeout=600)
                 took = since(began)
             assert result.returncode == 0, result.stdout + result.stderr
-            assert len({shard["group"] for shard in cluster.json("shards", "bench")["shards"]}) == 2
+            assert len({shard["group"] for shard in cluster.json("shard", "list", "bench")["shards"]}) == 2
             row(*case, took, *cells)
 
 
@@ -137,7 +137,7 @@ def hot() -> None:
             for rule in RULES:
                 do(cluster, "config", "set", rule, "default")
             time.sleep(45)
-            groups = cluster.json("top", "--once")["groups"]
+            groups = cluster.json("load", "top", "--once")["groups"]
         rates = sorted((group["reads"] + group["writes"] for group in groups), reverse=True)
         row(sum(group["shards"] for group in groups), "; ".join(f"{rate:,}" for rate in rates), *cells)
 

@@ -87,8 +87,8 @@ def measure(cluster, records, value_bytes):
              "--pipeline=4", f"--records={records}", f"--value-bytes={value_bytes}"],
             check=True, capture_output=True)
     timed(f"{records} records of {value_bytes} bytes are written", cluster, load)
-    timed("all of it is in the backup", cluster, lambda: cluster.work("data-backup", "now", timeout=3_600))
-    words = ["restore-table", "t", "--as", "t", "--at", text(int(time.time() * 1000))]
+    timed("all of it is in the backup", cluster, lambda: cluster.work("backup", "now", "--scope", "data", timeout=3_600))
+    words = ["table", "restore", "t", "--as", "t", "--at", text(int(time.time() * 1000))]
     time.sleep(1)
     cluster.work("table", "drop", "t", "--yes")
     plan = cluster.json(*words, "--dry-run")

@@ -19,7 +19,7 @@ import struct
 import time
 
 from conftest import Cluster
-from fake_cluster import GET, HELLO, HIGHEST, PUT, REQUESTS, RESPONSES, WANTS_PREVIOUS, frame, hello
+from fake_cluster import GET, HELLO, PUT, REQUESTS, RESPONSES, WANTS_PREVIOUS, frame, hello
 from measuring import Work, bench, playground
 from test_node_commands import do
 from turn_watch import worked
@@ -35,7 +35,7 @@ PROCESSORS_RECKONED = 8
 
 def encode(cluster: Cluster, work: Work, workload: str) -> list[bytes]:
     """As many requests as there are records, for keys drawn evenly."""
-    (shard,) = cluster.json("shards", "bench")["shards"]
+    (shard,) = cluster.json("shard", "list", "bench")["shards"]
     code, flags, size = (GET, 0, 0) if workload == "get" else (PUT, WANTS_PREVIOUS, work.bytes)
     header = struct.pack("<IIIBBHII", shard["group"], shard["id"], shard["epoch"], code, flags, 0, 16, size)
     return [frame(REQUESTS, b"".join(struct.pack("<I", token) + header + b"%016d" % random.randrange(work.records) + os.urandom(size)
@@ -52,7 +52,7 @@ def drive(node: dict, frames: list[bytes], answer_bytes: int, seconds: float) ->
         unread, missing = dict.fromkeys(routers, b""), dict.fromkeys(routers, 0)
         for router in routers:
             router.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            router.sendall(frame(HELLO, hello(ROUTER_ROLE, 0, "measure", cluster=0), (1, HIGHEST)))
+            router.sendall(frame(HELLO, hello(ROUTER_ROLE, 0, "measure", cluster=0)))
         end = time.monotonic() + seconds
         while time.monotonic() < end:
             for router in routers:

@@ -6,7 +6,7 @@ from collections import defaultdict
 from pathlib import Path
 from typing import Any
 
-from conftest import Cluster, is_alive, preloadable
+from conftest import Cluster, is_alive, preloadable, run
 
 
 class Client:
@@ -85,3 +85,14 @@ class MixedCluster(Cluster):
                 minute = range(first, first + 60)
                 unforced = sum(one in minute for one in seconds) - sum(one in minute for one in restarts)
                 assert unforced <= 10, f"{link} was dialled more than ten times in a minute: {seconds}, {restarts}"
+
+
+def start_converting_router(cluster: Cluster, name: str, programs: Path) -> None:
+    """Exchanges a router for one of release 0.5, from `programs`, that converts large hashes to tables."""
+    settings = cluster.directory.with_name("converting.ini")
+    settings.write_text("hashes.convert = true\n")
+    stopped = cluster.kvctl("playground", "stop", name)
+    assert stopped.returncode == 0, stopped.stderr
+    started = run("kvctl", "playground", "start", name, "--dir", cluster.directory, binaries=programs,
+                  env=cluster.tuning.environment | cluster.environment | {"KVROUTER_CONFIG": str(settings)})
+    assert started.returncode == 0, started.stderr

@@ -121,8 +121,8 @@ class MixedLevels(Clients):
 
 def shard_operation(cluster, generator, table, verb):
     """The kvctl words that split, move or merge a random shard of the table."""
-    shard = generator.choice(cluster.json("shards", table)["shards"])
+    shard = generator.choice(cluster.json("shard", "list", table)["shards"])
     if verb != "split":
-        return [verb, shard["id"]]
+        return ["shard", verb, shard["id"]]
     place = ["--shard", shard["id"]] if "HASH" in LED[table].options else ["--at", f"{generator.randrange(1000):03}"]
     return ["split", table, *place, *generator.choice(([], ["--to", "none"]))]

@@ -80,7 +80,7 @@ class Number(Subject):
 
 
 class Fields(Subject):
-    """A hash with two counters. One that grows gets so much else that it becomes a table, until it is deleted."""
+    """A hash with two counters. One that grows gets so much else that it gets pages, until it is deleted."""
 
     #: The counters, whether there is anything else, and the deadlines of the counters and of all.
     state = GONE = (None, None, False, None, None, None)

@@ -26,7 +26,7 @@ HEADINGS = ["## Meaning", "## Impact", "## Diagnosis", "## Mitigation", "## Esca
 STAND_INS = Path(__file__).with_name("stand_ins")
 #: What these commands find may be that something is not well.
 MAY_FIND_FAULTS = ("kvctl status", "kvctl doctor", "kvctl controller list", "kvctl backup verify",
-                   "kvctl backup status --scope data", "kvctl data-backup status")
+                   "kvctl backup status --scope data")
 
 
 class Shell:
@@ -56,10 +56,10 @@ class Shell:
         return "stocks"
 
     def find_shard(self):
-        return self.cluster.json("shards", "stocks")["shards"][0]["id"]
+        return self.cluster.json("shard", "list", "stocks")["shards"][0]["id"]
 
     def find_group(self):
-        return self.cluster.json("shards", "stocks")["shards"][0]["group"]
+        return self.cluster.json("shard", "list", "stocks")["shards"][0]["group"]
 
     def find_node(self):
         """The leader of the table's group."""
@@ -73,7 +73,7 @@ class Shell:
                     if replica["node"] != self.word("NODE"))
 
     def find_spare(self):
-        return next(node["name"] for node in self.cluster.json("nodes")["nodes"]
+        return next(node["name"] for node in self.cluster.json("node", "list")["nodes"]
                     if node["state"] == "spare")
 
     def find_operation(self):

@@ -55,7 +55,7 @@ def connect(address):
 
 
 def connect_tls(cluster, address):
-    context = ssl.create_default_context(cadata=do(cluster, "certs", "authority").stdout)
+    context = ssl.create_default_context(cadata=do(cluster, "certs", "ca").stdout)
     context.check_hostname = False
     return context.wrap_socket(connect(address))
 
@@ -76,10 +76,10 @@ class Session:
 def test_sessions_end_with_their_password_or_a_revocation(closed):
     add_user(closed, "anna")
     old = Session(closed, "anna")
-    do(closed, "user", "password", "anna", "--beside", "--password-file", "-", input="second")
+    do(closed, "user", "password", "anna", "--keep-old", "--password-file", "-", input="second")
     new = Session(closed, "anna", "second")
     assert old.say("PING") == b"PONG"
-    do(closed, "user", "password", "anna", "--end-old")
+    do(closed, "user", "password", "anna", "--revoke-old")
     assert until_closed(old.socket) == b"" and new.say("PING") == b"PONG"
     assert "warning" not in do(closed, "certs", "revoke", "user", "anna", "--yes").stderr
     assert until_closed(new.socket) == b""
@@ -111,7 +111,7 @@ def test_failed_logins_leave_bounded_evidence(closed, tmp_path):
     wait_for(lambda: len(re.findall("login failed.*guess.*127.0.0.1", controller_log(closed))) == 6, what="the log")
 
     def entries():
-        return [one["outcome"] for one in closed.json("audit")["commands"] if one["verb"] == "login.failed"]
+        return [one["outcome"] for one in closed.json("audit", "list")["commands"] if one["verb"] == "login.failed"]
 
     wait_for(lambda: entries() == ["refused"], what="one summary")
     do(closed, "audit", "verify")
@@ -124,7 +124,7 @@ def test_the_audit_log_names_the_client_that_dropped_a_table(closed):
     for command in ("KV.DROP", "DEL", "UNLINK"):
         name = f"shop-{command}"
         assert session.say("KV.CREATE", name) == b"OK" and session.say(command, name) in (b"OK", b"1")
-        entry = [one for one in closed.json("audit")["commands"] if one["verb"] == "table.drop"][-1]
+        entry = [one for one in closed.json("audit", "list")["commands"] if one["verb"] == "table.drop"][-1]
         assert json.loads(entry["arguments"]) == {
             "name": name, "clientUser": "shop", "clientAddress": f"127.0.0.1:{session.socket.getsockname()[1]}"}
 
@@ -136,14 +136,14 @@ def test_a_restore_gains_no_readers(closed, tmp_path):
     ops.first_login("ops", "first")
     assert clerk.say("KV.CREATE", "payroll") == b"OK"
     assert clerk.say("HSET", "payroll", "id", "98000") == b"1"
-    do(closed, "data-backup", "now")
+    do(closed, "backup", "now", "--scope", "data")
     moment = clerk.say("KV.PUT", "payroll", "other", "1").decode()
-    restore = ("restore-table", "payroll", "--at", moment, "--wait", "--as")
+    restore = ("table", "restore", "payroll", "--at", moment, "--wait", "--as")
     refused = ops.kvctl(*restore, "scratch")
     assert refused.returncode == REFUSED and "needs read permission on payroll" in refused.stderr, refused
     do(ops, *restore, "payroll2")
     do(closed, *restore, "scratch")
-    assert do(ops, "get", "scratch", "id").stdout == "98000\n"
+    assert do(ops, "record", "get", "scratch", "id").stdout == "98000\n"
 
 
 def test_a_bundle_is_private_and_can_omit_keys(closed, tmp_path):

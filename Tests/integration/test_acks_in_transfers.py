@@ -28,6 +28,6 @@ def test_leader_transfers_leave_no_write_in_doubt(cluster):
         other, slow = (one["node"] for one in group["replicas"] if one["node"] != group["leader"])
         with slowed(cluster, slow):
             for target in [other, group["leader"]] * 3:
-                do(cluster, "transfer", group["id"], target, "--wait")
+                do(cluster, "group", "transfer-leader", group["id"], target, "--wait")
     assert not clients.errors
     clients.check()

@@ -49,13 +49,13 @@ def state(cluster):
     # Rates change by themselves.
     tables = [{key: value for key, value in table.items() if key not in ("reads", "writes")}
               for table in cluster.json("table", "list")["tables"]]
-    return (cluster.json("config", "list"), tables, cluster.json("ops", "list"), cluster.json("audit"), cluster.json("user", "list"),
-            [(node["name"], node["state"], node["weight"], node.get("maintenanceUntil")) for node in cluster.json("nodes")["nodes"]])
+    return (cluster.json("config", "list"), tables, cluster.json("ops", "list"), cluster.json("audit", "list"), cluster.json("user", "list"),
+            [(node["name"], node["state"], node["weight"], node.get("maintenanceUntil")) for node in cluster.json("node", "list")["nodes"]])
 
 
 def drawable(cluster):
     """Values for every argument that the protocol has: by its type, or what the cluster has of that name."""
-    nodes = [node["name"] for node in cluster.json("nodes")["nodes"]]
+    nodes = [node["name"] for node in cluster.json("node", "list")["nodes"]]
     settings = [setting["name"] for setting in cluster.json("config", "list")["settings"]]
     by_type = {"Bool": [True, False], "Int": [-(2**63), 0, 1, 3, 2**63 - 1], "UInt32": [0, 1, 2, 2**32 - 1], "UInt64": [0, 1, 2**64 - 1],
                "Double": [-1, 60, 1e308], "String": ["", "t", "1"], "[String]": [[], ["t"]], "[[String]]": [[], [["t"]]],

@@ -60,7 +60,7 @@ def test_killed_node(tmp_path, impatient_rules):
         assert any(command.text == "kvctl replace NODE --wait" for command in done)
         for command in done:
             shell.check(command)
-        assert victim not in {node["name"] for node in cluster.json("nodes")["nodes"]}
+        assert victim not in {node["name"] for node in cluster.json("node", "list")["nodes"]}
         wait_for(lambda: not named(prometheus, "KVShardsUnderReplicated"), 30, "whole groups")
 
         # The machine comes back as a new node with an empty data directory.

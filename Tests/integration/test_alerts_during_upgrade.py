@@ -1,4 +1,4 @@
-"""Today's rules in a real Prometheus, with daemons of release 0.3, which have no health model."""
+"""Today's rules in a real Prometheus, with daemons of the latest release."""
 
 import re
 import shutil
@@ -10,14 +10,13 @@ from promtool_cases import SHIPPED
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("released", ["0.3"], indirect=True)
-def test_an_outage_fires_until_it_is_over(released, tmp_path):
+def test_an_outage_fires_until_it_is_over(latest_release, tmp_path):
     rules = shutil.copytree(SHIPPED, tmp_path / "rules")
     outage = rules / "alerts" / "outage.yml"
     outage.write_text(re.sub(r"keep_firing_for: \w+", "keep_firing_for: 2s", outage.read_text()))
     outage.write_text(re.sub(r" for: \w+", " for: 14s", outage.read_text()).replace("[45s]", "[6s]"))
     cluster = Cluster(tmp_path / "cluster", "--nodes", "3", "--with-prometheus", "--rules", rules)
-    cluster.binaries = released / "programs"
+    cluster.binaries = latest_release / "programs"
     try:
         cluster.up()
         prometheus = Prometheus(cluster.info["prometheus"]["url"])
@@ -38,12 +37,10 @@ def test_an_outage_fires_until_it_is_over(released, tmp_path):
         wait_for(lambda: {"KVClusterOutage", "KVShardsUnavailable"} <= set(firing()), 60, "the page")
         assert all(name in firing()["KVClusterOutage"] for name in victims)
 
-        # The restarted controller does not know the dead router, so its target disappears.
         cluster.kill("router-1")
         wait_for(lambda: "KVNoRouter" in firing(), 60, "the router's alert")
         for name in victims:
             cluster.start(name)
-        wait_for(lambda: not prometheus.query('up{job="kvrouter"} or up{job="kvrouter"} offset 8s'), 60, "no target")
         wait_for(lambda: set(firing()) == {"KVClusterOutage", "KVNoRouter"}, 60, "only the router missing")
 
         cluster.start("router-1")

@@ -44,10 +44,10 @@ def test_a_moved_shard_is_counted_by_its_verification(single):
     for number in range(200):
         client.hset("moved", f"k{number:03}", os.urandom(100_000))
     wait_for_records(single, "moved", 200)
-    [shard] = single.json("shards", "moved")["shards"]
+    [shard] = single.json("shard", "list", "moved")["shards"]
     target = next(group["id"] for group in single.groups() if group["id"] != shard["group"])
     before = charged(single, "scan")
-    assert single.kvctl("move", shard["id"], "--to", target, "--wait").returncode == 0
+    assert single.kvctl("shard", "move", shard["id"], "--to", target, "--wait").returncode == 0
     client.hdel("moved", "k100")
     wait_for_records(single, "moved", 199)
     assert client.hlen("moved") == 199

@@ -8,7 +8,7 @@ from fake_controller import FakeController
 
 PLAN = {"table": "t", "name": "old", "moment": "1-2-3", "at": 1_000, "partitioning": "RANGE", "engine": "LSM", "replicas": 3,
         "shards": 2, "bytes": 10, "seconds": None, "isLeaderless": False, "mayLack": None}
-RESTORE = ("restore-table", "t", "--at", "10m", "--as", "old")
+RESTORE = ("table", "restore", "t", "--at", "10m", "--as", "old")
 
 
 def kvctl(answers, *words):
@@ -41,7 +41,9 @@ def test_the_error_of_a_restore_job_determines_the_exit_code(code, status):
     assert result.returncode == status and "the cause" in result.stderr, result
 
 
-@pytest.mark.parametrize(("command", "field"), [("backup", "lagSeconds"), ("data-backup", "lagMillis"), ("upgrade", "level")])
-def test_a_malformed_status_is_not_reported_as_healthy(command, field):
-    result, _ = kvctl({f"{command}.status": {field: "high"}}, command, "status")
+@pytest.mark.parametrize(("command", "verb", "field"), [
+    ("backup status", "backup.status", "lagSeconds"), ("backup status --scope data", "data-backup.status", "lagMillis"),
+    ("upgrade status", "upgrade.status", "level")])
+def test_a_malformed_status_is_not_reported_as_healthy(command, verb, field):
+    result, _ = kvctl({verb: {field: "high"}}, *command.split())
     assert result.returncode == 1 and field in result.stderr, result

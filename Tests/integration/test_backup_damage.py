@@ -39,7 +39,7 @@ class Site(BackedUp):
 
     def wait_for_name(self, table):
         wait_for(lambda: any(entry["name"] == table and entry["newest"]
-                             for entry in self.json("data-backup", "list")["tables"]), 60, "the catalog")
+                             for entry in self.json("backup", "points")["tables"]), 60, "the catalog")
 
     def pages_since(self, start):
         return [path for path in self.data.glob("????????????????-p-????????????????-????????????????")
@@ -79,7 +79,7 @@ class Site(BackedUp):
 
 
 def verify(*source):
-    result = run("kvctl", "data-backup", "verify", *source, "-o", "json")
+    result = run("kvctl", "backup", "verify", "--scope", "data", *source, "-o", "json")
     return result.returncode, json.loads(result.stdout or "{}")
 
 
@@ -144,7 +144,7 @@ def test_verify_finds_a_missing_object_that_no_catalog_lists(site):
         site.write("orders")
         site.write("orders")
         site.objects_with_records()[-2].unlink()
-        result = site.kvctl("data-backup", "verify", "-o", "json")
+        result = site.kvctl("backup", "verify", "--scope", "data", "-o", "json")
         # A new page repairs the break.
         if not site.pages_since(start):
             break
@@ -174,7 +174,7 @@ def test_a_restore_stops_at_a_break_or_skips_it(site, target, damage, options):
 @pytest.mark.parametrize("damage", DAMAGE)
 def test_each_damaged_object(site, target, damage):
     site.write("orders")
-    site.work("data-backup", "now")
+    site.work("backup", "now", "--scope", "data")
     site.write("orders")
     site.write("orders")
     while site.pages_since(site.writes[-2][3] / 1000 - 0.1):
@@ -217,7 +217,7 @@ def test_a_quiet_table_is_copied_again_after_a_deletion(site):
         client.hdel("orders", "k0")
 
     def is_copied():
-        site.work("data-backup", "now")
+        site.work("backup", "now", "--scope", "data")
         time.sleep(2)
         return site.pages_since(settled)
     wait_for(is_copied, 100, "a new page")

@@ -116,7 +116,7 @@ def test_a_longer_interval_saves_uploads_to_a_bucket(tmp_path):
         def write():
             client.hincrby("t", "count", 1)
             time.sleep(0.2)
-            return cluster.json("data-backup", "status")["lagMillis"] > 11_000
+            return cluster.json("backup", "status", "--scope", "data")["lagMillis"] > 11_000
 
         wait_for(write, 60, "changes that wait for the interval")
         assert uploads() - before <= 6
@@ -124,24 +124,10 @@ def test_a_longer_interval_saves_uploads_to_a_bucket(tmp_path):
         assert status["data"]["recoveryPoint"] < time.time() * 1000 - 11_000
         assert "RK062" not in [finding["code"] for finding in cluster.json("doctor")["findings"]]
         # A restore gives up after 10 s, before the next regular upload.
-        expect(0, cluster.kvctl("restore-table", "t", "--at", "1ms", "--as", "copy", "--wait", timeout=90))
+        expect(0, cluster.kvctl("table", "restore", "t", "--at", "1ms", "--as", "copy", "--wait", timeout=90))
         assert client.hget("copy", "count") == client.hget("t", "count")
         expect(0, cluster.kvctl("backup", "now", timeout=90))
         assert verify(0, "--from", double.place(), env=double.environment)["data"]["isRestorable"]
     finally:
         cluster.down("--wipe", "--yes")
         double.close()
-
-
-@pytest.mark.extended
-def test_encryption_waits_for_the_upgrade(upgraded_cluster, tmp_path):
-    cluster, place, key = upgraded_cluster, tmp_path / "backup", key_file(tmp_path)
-    wait_for(lambda: "records are not backed up" in cluster.kvctl("doctor").stdout, what="the doctor's note")
-    cluster.down()
-    cluster.flags = (*cluster.flags, "--backup-destination", place, "--backup-key", key)
-    cluster.up()
-    wait_for(lambda: "RK060" in [finding["code"] for finding in cluster.json("doctor")["findings"]], 60, "a finding")
-    assert not list(place.rglob("*.rkb"))
-    expect(0, cluster.kvctl("upgrade", "finish", "--yes"))
-    expect(0, cluster.kvctl("backup", "now", "--scope", "metadata", timeout=60))
-    assert verify(0, "--from", place, "--key", key, "--scope", "metadata")["spans"]

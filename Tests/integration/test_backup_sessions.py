@@ -198,7 +198,7 @@ class Session:
         cluster.wait_until_equal()
         cluster.kill(*lost)
         if len(lost) == 2:
-            wait_for(lambda: cluster.kvctl("group", "revive", "1", "--yes", "--wait").returncode == 0, 60, "a group that is revived")
+            wait_for(lambda: cluster.kvctl("group", "unsafe-recover", "1", "--yes", "--wait").returncode == 0, 60, "a group that is revived")
         wait_for(lambda: cluster.groups()[0]["leader"] not in (None, "", *lost), what="a leader")
         revision = cluster.json("status")["revision"]
         wait_for(lambda: self.show()["revision"] >= revision, what="everything in the backup")
@@ -206,7 +206,7 @@ class Session:
         shutil.rmtree(cluster.directory / CONTROLLER / "data")
 
         def restore():
-            result = cluster.kvctl("restore", "--from", self.store.place(), "--credentials", self.keys)
+            result = cluster.kvctl("metadata", "restore", "--from", self.store.place(), "--credentials", self.keys)
             assert result.returncode == 0, result.stdout + result.stderr
             return True
         wait_for(restore, what="a restore")

@@ -20,7 +20,7 @@ def test_a_table_that_serves_transactions_stays_in_one_group(tmp_path):
             wait_for(tallies.succeeded, what="a transaction")
             with load(cluster, "t", *READS):
                 wait_for(has_decided, 120, "a split, or the reason for none")
-        assert len(groups_of(cluster, "t")) == 1, kvctl(cluster, "why", "--limit", 100)
+        assert len(groups_of(cluster, "t")) == 1, kvctl(cluster, "cluster", "why", "--limit", 100)
         tallies.check()
         kvctl(cluster, "split", "t", "--at", "150", "--wait")
         assert len(groups_of(cluster, "t")) == 2
@@ -34,7 +34,7 @@ def test_load_is_balanced_after_a_metadata_restore(tmp_path):
         bench(cluster, "t", "--workload", "load")
         cluster.work("backup", "now")
         cluster.lose_controllers("controller-1")
-        restore = ("restore", "--from", str(cluster.place))
+        restore = ("metadata", "restore", "--from", str(cluster.place))
         wait_for(lambda: cluster.kvctl(*restore, "--dry-run").returncode == 0, what="nodes without a controller")
         cluster.work(*restore)
         cluster.start("controller-1")

@@ -51,9 +51,9 @@ def test_short_copies_are_counted_in_full(fresh_cluster):
     wait_for(lambda: metric(cluster, 'kvcontroller_node_cost_cores{node="node-1"}') is not None, what="the first metrics")
     cluster.redis().execute_command("KV.CREATE", "t")
     cluster.redis().hset("t", mapping={f"{number:04}": "v" * 996 for number in range(100)})
-    [shard] = cluster.json("shards", "t")["shards"]
+    [shard] = cluster.json("shard", "list", "t")["shards"]
     for _ in range(2):
-        succeed(cluster, "move", str(shard["id"]), "--to", "new", "--wait")
+        succeed(cluster, "shard", "move", str(shard["id"]), "--to", "new", "--wait")
     wait_for(lambda: metric(cluster, 'kvcontroller_operations_total{kind="move",result="done"}') == 2, what="both moves")
     wait_for(lambda: metric(cluster, "kvcontroller_copied_records_total") == 200, what="all records")
     assert metric(cluster, "kvcontroller_copied_bytes_total") == 200_000
@@ -70,7 +70,7 @@ def test_why_shows_the_prediction_and_the_result(fresh_cluster):
     cluster.redis().hset("t", mapping={key: "v" for _, key in keys})
 
     def measured():
-        decisions = cluster.json("why", "--limit", "1000")["decisions"]
+        decisions = cluster.json("cluster", "why", "--limit", "1000")["decisions"]
         return [one for one in decisions if "measuredPermille" in one.get("check", {})]
     # Not in the order of the keys, which no split would divide.
     first = read_until(cluster, [keys[n * 617 % 1_000] for n in range(1_000)], measured, "a verdict")[0]

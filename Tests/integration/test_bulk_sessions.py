@@ -231,8 +231,8 @@ def create_empty(cluster, names):
 def operation(cluster, source, table):
     """An operator's, while the body runs. Not each is possible, as a merge of the last shard; one that begins ends well."""
     name, key = table.name.decode(), source.choice(table.keys).decode()
-    shard = source.choice(cluster.json("shards", name)["shards"])["id"]
-    for words in source.sample([["move", shard], ["merge", shard], ["split", name, "--at", key[:ARGUMENT_MAX]]], 3):
+    shard = source.choice(cluster.json("shard", "list", name)["shards"])["id"]
+    for words in source.sample([["shard", "move", shard], ["shard", "merge", shard], ["split", name, "--at", key[:ARGUMENT_MAX]]], 3):
         begun = cluster.kvctl(*words, "--no-wait", "-o", "json")
         print(shortened(words), shortened(begun.stderr))
         if begun.returncode == 0:

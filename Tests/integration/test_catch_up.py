@@ -54,7 +54,7 @@ class Absence:
 
     def transfer(self, node):
         def leads():
-            self.cluster.kvctl("transfer", self.group, node, "--wait")
+            self.cluster.kvctl("group", "transfer-leader", self.group, node, "--wait")
             return self.cluster.group_of("t")["leader"] == node
         wait_for(leads, 60, f"the leadership of {node}")
 

@@ -12,7 +12,6 @@ from contextlib import closing, contextmanager
 import pytest
 from conftest import run, wait_for
 from fake_security import Authority
-from harness.releases import COMMITS, FIRST
 from test_own_authority import Site, address
 
 BROWSER = {"User-Agent": "Mozilla/5.0"}
@@ -32,7 +31,7 @@ def running(directory, router_flags=()):
                    "--controllers", site.address, *router_flags)
         site.anna = site.certify("user/anna")
         wait_for(lambda: all(page(site, site.anna, name).returncode == 0 for name in site.pages), what="all admin pages")
-        site.node = site.ask("nodes")["nodes"][0]["rpc"]
+        site.node = site.ask("node", "list")["nodes"][0]["rpc"]
         yield site
     finally:
         site.stop()
@@ -107,13 +106,13 @@ def test_a_daemon_does_not_start_with_a_cluster_name_that_it_cannot_meet(default
 def test_unrelated_uris_are_ignored(default):
     anna = default.certify("user/anna", hosts=",URI:spiffe://example.org/anna")
     assert "anna" in whoami(default, anna)
-    assert default.kvctl(anna, "groups").returncode == page(default, anna, "n1").returncode == 0
+    assert default.kvctl(anna, "group", "list").returncode == page(default, anna, "n1").returncode == 0
 
 
 def test_two_identities_count_as_none(configured):
     both = configured.certify("user/anna", hosts=",URI:rangekeeper://controller/c1", subject="/O=x")
     assert "NOAUTH" in whoami(configured, both)
-    assert "exactly one URI" in configured.kvctl(both, "groups").stderr
+    assert "exactly one URI" in configured.kvctl(both, "group", "list").stderr
 
 
 def test_tls_1_2_is_opt_in_and_only_for_redis_clients(default, configured):
@@ -194,14 +193,13 @@ def test_proxy_variables_are_ignored(default):
         assert not select.select([proxy], [], [], 0)[0]
 
 
-@pytest.mark.parametrize("released", [version for version in COMMITS if version != FIRST], indirect=True)
 @pytest.mark.parametrize("admin_tls", ["true", "false"])
-def test_released_programs_work_with_certificates_that_name_the_cluster(configured, released, admin_tls):
+def test_released_programs_work_with_certificates_that_name_the_cluster(configured, latest_release, admin_tls):
     for daemon in configured.pages:
-        assert page(configured, configured.anna, daemon, binaries=released / "programs").returncode == 0
+        assert page(configured, configured.anna, daemon, binaries=latest_release / "programs").returncode == 0
     pages = address()
-    configured.start("kvrouter", f"router/old-{released.name}-{admin_tls}", "--listen-resp", address(), "--listen-admin", pages,
-                     "--admin-tls", admin_tls, "--controllers", configured.address, binaries=released / "programs")
+    configured.start("kvrouter", f"router/old-{latest_release.name}-{admin_tls}", "--listen-resp", address(), "--listen-admin", pages,
+                     "--admin-tls", admin_tls, "--controllers", configured.address, binaries=latest_release / "programs")
     wait_for(lambda: page(configured, configured.admin, pages).returncode == 0, what="a page of the released router")
 
 

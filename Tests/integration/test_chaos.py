@@ -342,8 +342,8 @@ class Everything(Operator):
         return self.generator.choice([one["id"] for one in self.cluster.groups() if one["id"] != group])
 
     def move_tallies(self):
-        [shard] = self.cluster.json("shards", "tallies")["shards"]
-        return ["move", shard["id"], "--to", self.other(shard["group"])]
+        [shard] = self.cluster.json("shard", "list", "tallies")["shards"]
+        return ["shard", "move", shard["id"], "--to", self.other(shard["group"])]
 
     def reshape_mixed(self):
         table, verb = self.generator.choice(list(LED)), self.generator.choice(("split", "move", "merge"))
@@ -351,16 +351,16 @@ class Everything(Operator):
 
     def reshape_database(self):
         history = self.generator.choice(self.histories)
-        shard = self.generator.choice(self.cluster.json("shards", history.table)["shards"])
+        shard = self.generator.choice(self.cluster.json("shard", "list", history.table)["shards"])
         verb = self.generator.choice(("split", "move", "merge")) if history.is_sharded else "move"
-        return ["split", history.table, "--shard", shard["id"]] if verb == "split" else [verb, shard["id"]]
+        return ["split", history.table, "--shard", shard["id"]] if verb == "split" else ["shard", verb, shard["id"]]
 
     def drain(self):
-        return ["drain", self.replace()[1]]
+        return ["node", "drain", self.replace()[1]]
 
     def transfer(self):
         group = self.generator.choice(self.cluster.groups())
-        return ["transfer", group["id"], self.generator.choice(group["replicas"])["node"]]
+        return ["group", "transfer-leader", group["id"], self.generator.choice(group["replicas"])["node"]]
 
     def restore(self):
         """To any moment, or to a late one."""
@@ -368,7 +368,7 @@ class Everything(Operator):
         moment = self.generator.choice(ledger.sequencers[self.generator.choice((0, -500)):])
         name = f"restored-{len(self.restored)}"
         self.restored[name] = ledger, moment
-        return ["restore-table", ledger.table, "--at", moment, "--as", name]
+        return ["table", "restore", ledger.table, "--at", moment, "--as", name]
 
     def restore_database(self):
         """Leaves a number for each database at the end of the round."""
@@ -380,7 +380,7 @@ class Everything(Operator):
     def restore_of(self, history):
         number = SPARE_DATABASES[len(self.restored_databases)]
         point = self.restored_databases[number] = self.generator.choice(history.points)
-        return ["restore-table", history.table, "--at", point.sequencer, "--as", f"_db{number}"]
+        return ["table", "restore", history.table, "--at", point.sequencer, "--as", f"_db{number}"]
 
 
 def is_majority_met(groups, victims):
@@ -395,7 +395,7 @@ def records(cluster, table):
 
 def have_lead(cluster, group, node):
     def leads():
-        cluster.kvctl("transfer", group, node, "--wait")
+        cluster.kvctl("group", "transfer-leader", group, node, "--wait")
         return next(one["leader"] for one in cluster.groups() if one["id"] == group) == node
     wait_for(leads, what=f"group {group} led by {node}")
 
@@ -403,7 +403,7 @@ def have_lead(cluster, group, node):
 def wait_until_backed_up(cluster):
     """The first copies take their time, and faults may leave a gap, which the nodes close (docs/operate/backup.md)."""
     def stored():
-        result = cluster.kvctl("data-backup", "now")
+        result = cluster.kvctl("backup", "now", "--scope", "data")
         if "until its full backup completes" not in result.stdout:
             return result
         print(result.stdout.strip())
@@ -465,7 +465,7 @@ class Round:
             kinds = LED | STRICT | ({} if set(LOSSES) & set(self.drawn) else EVENTUAL)
         self.mixed, self.failovers = MixedLevels(cluster, kinds, seed, threads=3, pause=0.02), []
         # Pages and a split of `_keys` exclude each other, so a third of the rounds leave it free to be split.
-        routers, has_pages = cluster.routers(), seed % 3 and len(cluster.json("shards", "_keys")["shards"]) == 1
+        routers, has_pages = cluster.routers(), seed % 3 and len(cluster.json("shard", "list", "_keys")["shards"]) == 1
         self.collections = Collections(cluster, lambda: routers, seed, 0.1, DATABASES if has_pages else DATABASES[1:])
         self.writers += [self.mixed, self.collections]
         self.clients = (self.traffic.workload, self.traffic.inserts, *self.writers)
@@ -550,14 +550,14 @@ class Round:
         """What was restored among faults, one table more, and one without a leader as it is now."""
         operator, now = self.operator, datetime.now(UTC).isoformat(timespec="milliseconds")
         wait_until_backed_up(self.cluster)
-        last = [operator.restore(), ["restore-table", self.unled_ledger.table, "--at", now, "--as", "restored-unled"]]
+        last = [operator.restore(), ["table", "restore", self.unled_ledger.table, "--at", now, "--as", "restored-unled"]]
         operator.restored["restored-unled"] = self.unled_ledger, None
         for words in last:
             result = self.cluster.kvctl(*words, "--wait")
             assert result.returncode == 0, result.stderr
         present = self.cluster.tables()
         for words in (*operator.started.values(), *last):
-            assert words[0] != "restore-table" or words[-1] in present, (words, self.cluster.kvctl("ops", "list").stdout)
+            assert words[:2] != ["table", "restore"] or words[-1] in present, (words, self.cluster.kvctl("ops", "list").stdout)
         for name, (ledger, moment) in operator.restored.items():
             if name in present:
                 ledger.check(records(self.cluster, name), moment)

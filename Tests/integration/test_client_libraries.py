@@ -136,7 +136,7 @@ def test_objects_and_counters(client, port, prefix):
 
 
 class Lock(redis.lock.Lock):
-    """Needs no script, and so works below format version 6."""
+    """Needs no script."""
 
     def do_release(self, expected_token):
         def release(pipe):
@@ -209,7 +209,7 @@ def test_other_languages(language, by_tls, cluster, port, prefix):
     (program, option), probe, source = PROGRAMS[language]
     environment = LIBRARIES | os.environ
     if by_tls:
-        environment["AUTHORITY"] = cluster.kvctl("certs", "authority").stdout
+        environment["AUTHORITY"] = cluster.kvctl("certs", "ca").stdout
         assert environment["AUTHORITY"]
     if not shutil.which(program) or subprocess.run(
             [program, option, probe], check=False, capture_output=True, env=environment).returncode:

@@ -44,7 +44,7 @@ def authority(tmp_path_factory):
 
 @pytest.fixture
 def fake():
-    cluster = FakeCluster(level=2, tables=[NAMES, "orders"])
+    cluster = FakeCluster(tables=[NAMES, "orders"])
     yield cluster
     cluster.close()
 
@@ -150,8 +150,9 @@ NEWER_RIGHTS = {name: rights for rights, names in {
 }.items() for name in names.split()}
 
 
-def test_newer_commands_check_each_key_before_the_format_version(start):
-    """Each key in turn gets every combination of rights, while the others have exactly what they need."""
+def test_newer_commands_check_each_key(start):
+    """Each key in turn gets every combination of rights, while the others have exactly what they need. Allowed commands are
+    only queued, because the scripted nodes cannot run them."""
     keys = {0: "none", READ: "read", WRITE: "write", READ | WRITE: "both"}
     router = start(users=[User("carl", "x", {key: rights for rights, key in keys.items() if rights})])
     line = Line(router, "carl", "x")
@@ -162,9 +163,13 @@ def test_newer_commands_check_each_key_before_the_format_version(start):
         wanted = {place: first if place == places[0] else others for place in places}
         for varied, given in itertools.product(places, keys):
             granted = wanted | {varied: given}
+            is_denied = bool(wanted[varied] & ~given)
+            # A command that must be refused is sent as it is.
+            assert is_denied or line.say("MULTI") == b"OK"
             reply = str(line.say(*(keys[granted[place]] if place in granted else word for place, word in enumerate(words))))
-            assert reply.startswith("NOPERM ") == bool(wanted[varied] & ~given), (form, varied, keys[given], reply)
-            assert reply.startswith("NOPERM ") or "format version 6" in reply or not first, (form, reply)
+            assert reply.startswith("NOPERM ") == is_denied, (form, varied, keys[given], reply)
+            assert is_denied or "QUEUED" in reply or "not allowed within a transaction" in reply, (form, reply)
+            assert is_denied or line.say("DISCARD") == b"OK"
     assert str(line.say("SCRIPT", "FLUSH")).startswith("NOPERM ")
 
 

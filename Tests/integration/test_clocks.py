@@ -117,7 +117,7 @@ def test_a_wrong_clock_of_the_controller_and_the_leader_ends_no_record(tmp_path)
             wait_for(lambda: client.set(key, "x", ex=7 * 86_400), what="a write")
         group = wait_for(lambda: cluster.group_of("_keys"), what="the group")["id"]
         wait_for(lambda: cluster.group_of("_keys")["leader"] == "node-1"
-                 or cluster.kvctl("transfer", group, "node-1", "--wait").returncode == 0, what="node-1 as the leader")
+                 or cluster.kvctl("group", "transfer-leader", group, "node-1", "--wait").returncode == 0, what="node-1 as the leader")
         for step in (30 * 86_400, -60 * 86_400):
             clock.step(step)
             for _ in range(30):
@@ -187,7 +187,7 @@ def test_wall_clocks_that_stand_still_stop_nothing(tmp_path):
         cluster.start(leader)
         cluster.wait_until_caught_up()
         # It has started at the very time at which it led before.
-        wait_for(lambda: cluster.kvctl("transfer", cluster.group_of("t")["id"], leader, "--wait").returncode == 0,
+        wait_for(lambda: cluster.kvctl("group", "transfer-leader", cluster.group_of("t")["id"], leader, "--wait").returncode == 0,
                  what="the former leader")
         wait_for(lambda: client.mget("early", "lasting") == [None, b"v"], what="the end of a record")
         wait_for(lambda: write() > stopped + 5, what="versions of the present")

@@ -126,10 +126,6 @@ def test_a_page_arrives_and_other_installations_are_left_alone(tmp_path, package
         arrives("/reloaded", None, "KVWatchdog")
         assert state(db2, ALERTMANAGER)["MainPID"] == process
 
-        # As release 0.4 left it: the mask is older than the package and the instance's unit.
-        db1.sh("""systemctl mask prometheus
-            rm -f /var/lib/rangekeeper-deploy/state/mask-reviewed.* /var/lib/systemd/deb-systemd-helper-enabled/prometheus.*
-            touch /var/lib/dpkg/info/prometheus.list /var/lib/rangekeeper-deploy/files/etc/systemd/system/rangekeeper-prom*""")
         describe("db1", heartbeat="moved")
         lab.apply()
         arrives("/moved", None, "KVWatchdog")

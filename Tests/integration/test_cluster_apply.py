@@ -34,9 +34,9 @@ def test_one_command_creates_a_secure_cluster(lab):
 
 
 def test_a_second_apply_changes_nothing(lab):
-    commands = lab.json("audit")["commands"]
+    commands = lab.json("audit", "list")["commands"]
     lab.assert_converged()
-    assert lab.json("audit")["commands"] == commands
+    assert lab.json("audit", "list")["commands"] == commands
 
 
 def test_the_backup_can_be_restored(lab):

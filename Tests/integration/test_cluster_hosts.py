@@ -8,7 +8,7 @@ import tarfile
 import pytest
 from conftest import REPOSITORY, wait_for
 from harness.releases import packages_of, require_release
-from harness.versions import VERSION
+from harness.versions import LATEST, VERSION
 from lab import Lab
 
 MARKER = "/usr/share/rangekeeper/built-for"
@@ -101,8 +101,8 @@ def check_dead_host(lab):
 
 @pytest.mark.extended
 def test_one_host_moves_to_debian_13(tmp_path, packages):
-    require_release("0.4")
-    with Lab(tmp_path / "lab", packages=packages_of("0.4")) as lab:
+    require_release(LATEST)
+    with Lab(tmp_path / "lab", packages=packages_of(LATEST)) as lab:
         lab.write_topology()
         lab.apply()
         lab["db3"].sh("rm /etc/os-release; printf 'ID=debian\\nVERSION_ID=13\\n' > /etc/os-release")
@@ -121,7 +121,7 @@ def test_one_host_moves_to_debian_13(tmp_path, packages):
         assert apply.poll() is None, log.read_text()
         lab["db3"].write("/run/release", "")
         assert (holder.wait(30), apply.wait(400)) == (0, 0), log.read_text()
-        assert builds_for_debian_13(lab) == {"db3": "0.4.0"}
+        assert builds_for_debian_13(lab) == {"db3": f"{LATEST}.0"}
         after = {name: host.daemons() for name, host in lab.hosts.items()}
         assert (after["db1"], after["db2"]) == (before["db1"], before["db2"])
         assert after["db3"].keys() == before["db3"].keys() and not after["db3"].items() & before["db3"].items()
@@ -134,5 +134,5 @@ def test_one_host_moves_to_debian_13(tmp_path, packages):
         check_bundles(lab)
         check_dead_host(lab)
         lab.kvctl("cluster", "rollback", "--yes")
-        assert builds_for_debian_13(lab) == {"db3": "0.4.0"}
+        assert builds_for_debian_13(lab) == {"db3": f"{LATEST}.0"}
         assert lab.json("cluster", "upgrade", "--dry-run")["outcome"] == "unchanged"

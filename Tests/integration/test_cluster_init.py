@@ -69,7 +69,7 @@ def test_a_cluster_installed_by_hand_is_adopted_without_restarts(tmp_path, packa
             {kvctl} config set moves.max 7
             echo {PASSWORD} | {kvctl} user add anna --role admin --allow '*=all' --password-file -
             {kvctl} table create first
-            {kvctl} put first hello world""")
+            {kvctl} record put first hello world""")
         before = [host.daemons() for host in lab.hosts.values()]
 
         # At least one of the two is a standby.
@@ -77,7 +77,7 @@ def test_a_cluster_installed_by_hand_is_adopted_without_restarts(tmp_path, packa
         assert lab.json("cluster", "init", "--from", "deploy@db2")["warnings"] == []
         lab.apply()
         assert [host.daemons() for host in lab.hosts.values()] == before
-        assert lab["db1"].sh(f"{kvctl} get first hello").strip() == "world"
+        assert lab["db1"].sh(f"{kvctl} record get first hello").strip() == "world"
 
         # A file without db3 would make `apply` remove it.
         lab.cut_off("db3")

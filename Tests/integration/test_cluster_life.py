@@ -11,7 +11,7 @@ import pytest
 from conftest import wait_for
 from deployed import ROOT_SECRET, Deployed
 from harness.releases import packages_of, require_release
-from harness.versions import VERSION
+from harness.versions import LATEST, VERSION
 from lab_load import Load, Routers
 from test_cluster_alerts import Pager
 from workload import Inserts
@@ -113,10 +113,10 @@ def replace_a_dead_host(site):
 
 
 def upgrade(site, packages):
-    assert site.versions() == {"0.4.0"}
+    assert site.versions() == {f"{LATEST}.0"}
     site.use_packages(packages)
     site.cluster("upgrade", "--watch", "0")
-    site.kvctl("upgrade", "finish", "--yes")
+    site.kvctl("upgrade", "finalize", "--yes")
     site.apply()
     assert site.versions() == {VERSION}
     site.assert_healthy(REPAIRED)
@@ -171,9 +171,9 @@ def destroy(site):
 @pytest.mark.extended
 @pytest.mark.timeout(3600)
 def test_a_cluster_lives_by_its_topology_file(tmp_path, packages):
-    require_release("0.4")
+    require_release(LATEST)
     loads = []
-    with Site(tmp_path / "lab", 8, packages_of("0.4")) as site:
+    with Site(tmp_path / "lab", 8, packages_of(LATEST)) as site:
         site.apply()
         with loaded(site, loads, "paged"):
             receive_a_page(site)

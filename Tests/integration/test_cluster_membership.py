@@ -30,12 +30,12 @@ def edit(lab, old, new):
 
 
 def node(lab, host):
-    return next(node for node in lab.json("nodes")["nodes"] if node["name"] == f"node-{host}")
+    return next(node for node in lab.json("node", "list")["nodes"] if node["name"] == f"node-{host}")
 
 
 def converge(lab, *flags, hosts, controllers):
     assert apply(lab, *flags)["changed"]
-    lab.kvctl("wait", "--timeout", "2m")
+    lab.kvctl("cluster", "wait", "--timeout", "2m")
     status = lab.json("status")
     for role, expected in ("controller", controllers), ("node", hosts), ("router", hosts):
         assert sorted(daemon["name"] for daemon in status[f"{role}s"]) == [f"{role}-{host}" for host in expected]
@@ -149,4 +149,4 @@ def test_a_plan_is_confirmed_at_a_terminal(tmp_path, packages):
                 script -qefc 'kvctl cluster apply' screen""", timeout=400)
         assert result.returncode == 0, result.stdout
         assert PASSWORD not in result.stdout
-        lab.kvctl("wait")
+        lab.kvctl("cluster", "wait")

@@ -1,10 +1,11 @@
-"""`kvctl cluster apply` with copies of the topology file, on a cluster that release 0.4's kvctl has installed."""
+"""`kvctl cluster apply` with copies of the topology file, on a cluster that the latest release's kvctl has installed."""
 
 import json
 import subprocess
 
 import pytest
 from harness.releases import packages_of, require_release
+from harness.versions import LATEST
 from lab import SHARED, Lab
 
 pytestmark = pytest.mark.extended
@@ -28,9 +29,9 @@ def removals(report):
 
 
 def test_outdated_copies_are_refused_and_a_removed_host_rejoins(tmp_path):
-    require_release("0.4")
-    with Lab(tmp_path / "lab", 4, packages_of("0.4")) as lab:
-        (package,) = (package for package in packages_of("0.4") if package.name.startswith("kvctl_"))
+    require_release(LATEST)
+    with Lab(tmp_path / "lab", 4, packages_of(LATEST)) as lab:
+        (package,) = (package for package in packages_of(LATEST) if package.name.startswith("kvctl_"))
         subprocess.run(["dpkg-deb", "--extract", package, lab.operator.path("released")], check=True)
         released = "released/usr/bin/kvctl cluster apply --yes --password-file password"
         lab.write_topology(controllers=["db1"])
@@ -68,7 +69,7 @@ def test_outdated_copies_are_refused_and_a_removed_host_rejoins(tmp_path):
         assert refusals(lab, "four.yaml") == ["staleData"]
         report = apply(lab, "four.yaml", "--rejoin", "db4")
         assert [host["zone"] for host in report["hosts"]] == [f"zone-{number}" for number in range(1, 5)]
-        assert [node["state"] for node in lab.json("nodes")["nodes"]] == ["up"] * 4
+        assert [node["state"] for node in lab.json("node", "list")["nodes"]] == ["up"] * 4
         (kept,) = lab["db4"].path("/var/lib/rangekeeper").glob("node-db4.removed-*")
         assert any(kept.iterdir())
         assert apply(lab, "four.yaml")["steps"] == []

@@ -7,11 +7,11 @@ import subprocess
 import pytest
 from conftest import preloadable, wait_for
 from harness.releases import packages_of, require_release
-from harness.versions import VERSION
+from harness.versions import LATEST, VERSION
 from lab import SHARED, Lab
 from lab_load import Load
 
-OLD = "0.3.0"
+OLD = f"{LATEST}.0"
 STATE = "/var/lib/rangekeeper-deploy"
 #: Other tests share the CPU, so latency says nothing about a good package.
 WATCH = ("--watch", "2s", "--max-p99", "5s")
@@ -20,7 +20,7 @@ UNWATCHED = ("--watch", "0")
 
 @pytest.fixture
 def release():
-    return OLD.removesuffix(".0")
+    return LATEST
 
 
 @pytest.fixture
@@ -52,7 +52,7 @@ def restarted(lab, before):
 
 def assert_runs(lab, version):
     assert list(versions(lab).values()) == [version] * 9
-    assert not any(node.get("maintenanceUntil") for node in lab.json("nodes")["nodes"])
+    assert not any(node.get("maintenanceUntil") for node in lab.json("node", "list")["nodes"])
 
 
 def markers(lab, pattern):
@@ -87,8 +87,7 @@ def extend_unit(root, unit, settings):
         file.write(f"[Service]\n{settings}\n")
 
 
-@pytest.mark.parametrize("release", ["0.3", *(pytest.param(one, marks=pytest.mark.extended) for one in ("0.4", "0.5"))])
-def test_upgrade_under_load(lab, release):
+def test_upgrade_under_load(lab):
     lab.apply()
     with Load(lab) as load:
         result = cluster(lab, "upgrade", "--packages", "new", *WATCH)
@@ -97,17 +96,35 @@ def test_upgrade_under_load(lab, release):
     assert [stage["watched"] for stage in result["stages"]] == [True, False, True]
     assert_runs(lab, result["version"])
     assert cluster(lab, "upgrade", "--packages", "new")["outcome"] == "unchanged"
-    assert cluster(lab, "rollback", "--dry-run")["version"] == f"{release}.0"
+    assert cluster(lab, "rollback", "--dry-run")["version"] == OLD
 
-    lab.kvctl("upgrade", "finish", "--yes")
+    lab.kvctl("upgrade", "finalize", "--yes")
     before = processes(lab)
     lab.kvctl("cluster", "rollback", "--yes", code=7)
     assert processes(lab) == before
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("release", ["0.5"])
-def test_an_open_cluster_is_upgraded_only_once_it_is_declared_open(lab, release):
+@pytest.mark.parametrize("release", ["0.3"])
+def test_an_older_cluster_is_upgraded_only_offline(lab, release):
+    # Today's kvctl does not install that release.
+    require_release("0.5")
+    (package,) = (package for package in packages_of("0.5") if package.name.startswith("kvctl_"))
+    subprocess.run(["dpkg-deb", "--extract", package, lab.operator.path("released")], check=True)
+    lab.operator.run("sh", "-c", "released/usr/bin/kvctl cluster apply --yes --password-file password", timeout=400).check_returncode()
+    with Load(lab) as load:
+        before = processes(lab)
+        refused = lab.kvctl("cluster", "upgrade", "--yes", "--packages", "new", code=7)
+        assert "--offline" in refused.stderr and processes(lab) == before
+
+    result = cluster(lab, "upgrade", "--packages", "new", "--offline")
+    assert result["outcome"] == "completed" and result["version"] == VERSION
+    assert_runs(lab, VERSION)
+    load.check()
+
+
+@pytest.mark.extended
+def test_an_open_cluster_is_upgraded_only_once_it_is_declared_open(lab):
     lab.write_topology(extra="settings:\n  controller:\n    security.mode: open\n")
     lab.kvctl("cluster", "apply", "--yes")
     # As the kvctl of that release leaves the hosts.
@@ -123,7 +140,7 @@ def test_an_open_cluster_is_upgraded_only_once_it_is_declared_open(lab, release)
     assert cluster(lab, "upgrade", "--packages", "new", *WATCH)["outcome"] == "completed"
     assert_runs(lab, VERSION)
     assert cluster(lab, "rollback")["outcome"] == "completed"
-    assert_runs(lab, f"{release}.0")
+    assert_runs(lab, OLD)
 
 
 @pytest.mark.extended
@@ -139,7 +156,8 @@ def test_upgrade_and_rollback_behind_haproxy(lab, packages):
         lab.apply()
         assert processes(lab) == before
         controller = lab["db3"].read("/etc/rangekeeper/controller.ini")
-        lab["db3"].write("/etc/rangekeeper/controller.ini", controller + "[gray]\ndetection = off\n")
+        # The release does not know this setting.
+        lab["db3"].write("/etc/rangekeeper/controller.ini", controller + "[upgrade]\noffline = false\n")
         lab.kvctl("cluster", "rollback", "--yes", code=7)
         lab["db3"].write("/etc/rangekeeper/controller.ini", controller)
         kill_when(lab, lambda: markers(lab, "*restart*"), "rollback")
@@ -158,7 +176,7 @@ def test_killed_upgrade_continues(lab):
     upgrade = ("upgrade", "--packages", "new", *WATCH)
     with Load(lab) as load:
         kill_when(lab, lambda: any(host.read(f"{STATE}/state/packages") == "installing" for host in lab.hosts.values()), *upgrade)
-        kill_when(lab, lambda: any(node.get("maintenanceUntil") for node in lab.json("nodes")["nodes"]), *upgrade)
+        kill_when(lab, lambda: any(node.get("maintenanceUntil") for node in lab.json("node", "list")["nodes"]), *upgrade)
         [first] = markers(lab, "baseline.*")
         kill_when(lab, lambda: set(markers(lab, "recovery.kvrouter*")) - {first}, *upgrade)
         done = lab[first].daemons()

@@ -27,7 +27,7 @@ def test_colocation_and_the_transaction_scope(cluster):
         do(cluster, "table", "create", name)
     (users,) = describe(cluster, "users")["shards"]
     if describe(cluster, "orders")["groups"] == [users["group"]]:
-        do(cluster, "move", users["id"], "--wait")
+        do(cluster, "shard", "move", users["id"], "--wait")
     with pytest.raises(redis.ResponseError, match="kvctl table colocate"):
         count(client, *order)
 
@@ -35,7 +35,7 @@ def test_colocation_and_the_transaction_scope(cluster):
     wait_for(lambda: not describe(cluster, "orders")["colocation"]["separated"], what="the tables to be in one group")
     assert count(client, *order) == [1, 1]
     assert "colocated: orders, users (declared)" in cluster.kvctl("table", "describe", "users").stdout
-    assert "kvctl table release users" in cluster.kvctl("move", users["id"], "--dry-run").stdout
+    assert "kvctl table release users" in cluster.kvctl("shard", "move", users["id"], "--dry-run").stdout
 
     do(cluster, "table", "release", "orders", "users")
     assert "colocation" not in describe(cluster, "users")

@@ -50,16 +50,16 @@ def total(cluster, family):
 
 def move_keys(cluster, target=None):
     """Returns the group that the shard has left."""
-    [shard] = cluster.json("shards", "_keys")["shards"]
+    [shard] = cluster.json("shard", "list", "_keys")["shards"]
     target = target or next(one["id"] for one in cluster.groups() if one["id"] != shard["group"])
-    do(cluster, "move", shard["id"], "--to", target, "--wait")
+    do(cluster, "shard", "move", shard["id"], "--to", target, "--wait")
     return shard["group"]
 
 
 def transfer_keys(cluster):
-    [shard] = cluster.json("shards", "_keys")["shards"]
+    [shard] = cluster.json("shard", "list", "_keys")["shards"]
     [leader] = [one["leader"] for one in cluster.groups() if one["id"] == shard["group"]]
-    do(cluster, "transfer", shard["group"], "node-2" if leader == "node-1" else "node-1", "--wait")
+    do(cluster, "group", "transfer-leader", shard["group"], "node-2" if leader == "node-1" else "node-1", "--wait")
 
 
 # WATCH
@@ -151,8 +151,8 @@ def test_reads_leave_a_small_hash_as_it_is(cluster, client, prefix):
     cursor, page = execute("KV.LIST", name, "FROM", "b", "TO", "d", "LIMIT", 1)
     assert page == [b"b", b"2", version]
     assert execute("KV.LIST", name, "FROM", "b", "TO", "d", "CURSOR", cursor) == [None, [b"c", b"3", version]]
-    assert cluster.kvctl("get", name, "a").stdout == "1\n"
-    do(cluster, "list", name)
+    assert cluster.kvctl("record", "get", name, "a").stdout == "1\n"
+    do(cluster, "record", "list", name)
     assert client.object("encoding", name) == b"listpack" and client.expire(name, 100)
 
 

@@ -7,10 +7,12 @@ import shlex
 
 import pytest
 from conftest import BINARIES, REPOSITORY, run
-from harness.versions import FORMATS
+from harness.spellings import COMMANDS
 from test_metrics import documented
 
 DAEMONS = {"kvnode": "node-1", "kvrouter": "router", "kvcontrollerd": "controller"}
+#: The changelog has an upgrade step for each of these.
+REMOVED_FLAGS = {"cluster apply": {("revert", False)}}
 
 
 def flags(text):
@@ -26,14 +28,11 @@ def arguments(text):
     return sum(not word.startswith("[") for word in usage), len(usage)
 
 
-def test_commands_and_flags(released):
-    programs = released / "programs"
-    # From 0.4 on, `--help` gives only an overview.
-    listing = ("help", "--all") if FORMATS[released.name] >= 6 else ("--help",)
-    listed = run("kvctl", *listing, binaries=programs).stdout
+def test_commands_and_flags(latest_release):
+    programs = latest_release / "programs"
+    listed = run("kvctl", "help", "--all", binaries=programs).stdout
     commands = [line.split() for line in re.findall(r"^  ((?:[a-z-]+ )+)", listed.split("\n\n")[2], re.MULTILINE)]
     assert len(commands) > 50
-    # Unlike the text of the help, its JSON includes the former names.
     told = json.loads(run("kvctl", "help", "-o", "json").stdout)
     table = {command["name"]: command for command in told["commands"]}
     for command in commands:
@@ -42,33 +41,34 @@ def test_commands_and_flags(released):
         assert result.returncode == 0, f"{command}: {result.stderr}"
         today = table[" ".join(command)]
         lost = flags(before).items() - {(flag["name"], bool(flag["value"])) for flag in today["flags"] + told["flags"]}
-        assert not lost, f"kvctl {' '.join(command)}: {lost}"
+        assert lost <= REMOVED_FLAGS.get(" ".join(command), set()), f"kvctl {' '.join(command)}: {lost}"
         least, most = arguments(before)
         assert sum(one["isRequired"] for one in today["arguments"]) <= least and most <= len(today["arguments"]), command
 
 
-def test_completion_offers_what_it_offered(released):
+def test_completion_offers_what_it_offered(latest_release):
     for shell in ("bash", "zsh", "fish"):
-        before = run("kvctl", "completion", shell, binaries=released / "programs").stdout
+        before = run("kvctl", "completion", shell, binaries=latest_release / "programs").stdout
         today = run("kvctl", "completion", shell).stdout
         assert set(re.findall(r"[\w-]+", before.replace("\\n", ""))) <= set(re.findall(r"[\w-]+", today)), shell
     for words in ([""], ["table", ""], ["split", "--"]):
-        before = run("kvctl", "__complete", *words, binaries=released / "programs").stdout.split()
-        assert before and set(before) <= set(run("kvctl", "__complete", *words).stdout.split()), words
+        before = run("kvctl", "__complete", *words, binaries=latest_release / "programs").stdout.split()
+        former = {name.split()[0] for name in COMMANDS} if words == [""] else set()
+        assert before and set(before) - former <= set(run("kvctl", "__complete", *words).stdout.split()), words
 
 
 @pytest.mark.parametrize("words", [
     (), ("nonsense",), ("table", "create"), ("status", "--nonsense"), ("status", "-o", "xml"),
     ("status",), ("status", "--controllers", "nonsense"), ("playground", "status", "--dir", "/nowhere"),
-    ("playground", "down", "--dir", "/nowhere"), ("apply", "/nowhere"), ("version",)], ids=shlex.join)
-def test_exit_codes(released, words):
-    before = run("kvctl", *words, binaries=released / "programs")
+    ("playground", "down", "--dir", "/nowhere"), ("ops", "apply", "/nowhere"), ("version",)], ids=shlex.join)
+def test_exit_codes(latest_release, words):
+    before = run("kvctl", *words, binaries=latest_release / "programs")
     today = run("kvctl", *words)
     assert today.returncode == before.returncode, before.stderr + today.stderr
 
 
 #: The changelog has an upgrade step for each of these settings.
-REMOVED = {"tables.implicit"}
+REMOVED = {"hashes.convert", "tables.implicit"}
 
 
 def marks(program, binaries):

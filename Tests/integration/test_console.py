@@ -37,9 +37,9 @@ def cluster(tmp_path_factory):
     client = cluster.redis()
     client.execute_command("CLIENT", "SETNAME", CLIENT)
     client.hset("orders", mapping={f"{letter}{number}": "v" * 100 for letter in "az" for number in range(200)})
-    group = cluster.json("shards", "orders")["shards"][0]["group"]
+    group = cluster.json("shard", "list", "orders")["shards"][0]["group"]
     # Others may take over before it counts as slow.
-    while not cluster.json("slow", "--table", "orders")["requests"]:
+    while not cluster.json("load", "slow", "--table", "orders")["requests"]:
         leader = next(one["leader"] for one in cluster.groups() if one["id"] == group)
         cluster.pause(leader)
         try:
@@ -125,13 +125,13 @@ def test_strangers_bring_text_only(page):
 
 def test_slow_answers_stand_at_their_keys_and_nodes(page, cluster):
     def found(*words):
-        return [(row["table"], row["start"], row["end"]) for row in cluster.json("heat", "--by", "slow", *words)["rows"]]
+        return [(row["table"], row["start"], row["end"]) for row in cluster.json("load", "heat", "--by", "slow", *words)["rows"]]
 
-    slow = next(one for one in cluster.json("slow", "--table", "orders", "--limit", 128)["requests"] if one["client"] == CLIENT)
+    slow = next(one for one in cluster.json("load", "slow", "--table", "orders", "--limit", 128)["requests"] if one["client"] == CLIENT)
     keys = {"a": ("", "f"), "z": ("m", None), "": ("", None)}[slow["key"][:1]]
     node = max(slow["tried"] or [slow], key=lambda stay: stay["took_ms"])["node"]
     assert ("orders", *keys) in found("--client", CLIENT, *(["--node", node] if node else []))
-    unknown = cluster.kvctl("heat", "--by", "slow", "--client", "nobody")
+    unknown = cluster.kvctl("load", "heat", "--by", "slow", "--client", "nobody")
     assert unknown.returncode == 7 and "no load is recorded for client nobody" in unknown.stderr
 
     go(page, "heat?by=slow")
@@ -145,20 +145,20 @@ def test_slow_answers_stand_at_their_keys_and_nodes(page, cluster):
 def test_from_a_client_to_its_own_keys(page, cluster):
     client = cluster.redis(client_name=CLIENT)
     client.hget("orders", "a1")
-    wait_for(lambda: any(one["name"] == CLIENT and one["tables"] == ["orders"] for one in cluster.json("who")["clients"]), what="its table")
-    wait_for(lambda: cluster.json("heat", "--client", CLIENT)["rows"], 60, "its load")
+    wait_for(lambda: any(one["name"] == CLIENT and one["tables"] == ["orders"] for one in cluster.json("load", "who")["clients"]), what="its table")
+    wait_for(lambda: cluster.json("load", "heat", "--client", CLIENT)["rows"], 60, "its load")
     go(page, "clients?node=node-1")
     page.get_by_role("row").filter(has_text=CLIENT).get_by_role("link", name="Heat map").click()
     expect(page.locator(".about")).to_contain_text(f"Only load from {CLIENT}")
     expect(page.locator("main")).to_contain_text(f"for client {CLIENT}")
     expect(page.locator(".heatmap .rows")).to_contain_text("orders")
     expect(page.locator(".chip.idle")).to_contain_text("node-1")
-    assert cluster.kvctl("heat", "--client", CLIENT).stdout.startswith(f"requests of {CLIENT} to all tables")
+    assert cluster.kvctl("load", "heat", "--client", CLIENT).stdout.startswith(f"requests of {CLIENT} to all tables")
     assert page.locator("img").count() == 0
 
 
 def test_from_the_picture_to_a_split(page, cluster):
-    wait_for(lambda: cluster.json("heat", "orders")["rows"], 60, "a history of load")
+    wait_for(lambda: cluster.json("load", "heat", "orders")["rows"], 60, "a history of load")
     go(page, "heat?table=orders&span=1h&by=writes")
     page.locator("canvas").focus()
     for _ in range(3):
@@ -170,11 +170,11 @@ def test_from_the_picture_to_a_split(page, cluster):
     dialog.get_by_label("Move one half to").select_option("none")
     expect(dialog.locator("code.line")).to_have_text("kvctl split orders --at t --to none")
     expect(dialog.locator(".plan li").first).to_be_visible()
-    assert len(cluster.json("shards", "orders")["shards"]) == 3, "nothing is done before somebody wants it"
+    assert len(cluster.json("shard", "list", "orders")["shards"]) == 3, "nothing is done before somebody wants it"
     dialog.get_by_role("button", name="Apply").click()
     expect(dialog).to_have_count(0)
-    wait_for(lambda: len(cluster.json("shards", "orders")["shards"]) == 4, what="the split")
-    last = cluster.json("audit")["commands"][-1]
+    wait_for(lambda: len(cluster.json("shard", "list", "orders")["shards"]) == 4, what="the split")
+    last = cluster.json("audit", "list")["commands"][-1]
     assert (last["verb"], last["caller"], last["outcome"]) == ("apply", "console", "done")
 
 
@@ -361,12 +361,12 @@ def test_a_refusal_of_the_address_is_shown(page):
 def test_a_change_is_found_behind_much_else(cluster):
     assert cluster.kvctl("config", "set", "moves.max", "5").returncode == 0
     cluster.redis().execute_command("KV.CREATE", "job")
-    events = cluster.json("story", "--kind", "change", "--limit", "1")["entries"][0]["events"]
+    events = cluster.json("cluster", "events", "--kind", "change", "--limit", "1")["entries"][0]["events"]
     assert ("moves.max", "5") in [(one["fields"]["name"], one["fields"]["to"]) for one in events if one["type"] == "settingChanged"]
-    told = cluster.json("story", "--kind", "operation", "--limit", "1")
+    told = cluster.json("cluster", "events", "--kind", "operation", "--limit", "1")
     assert [one["kind"] for one in told["entries"]] == ["operation"]
-    assert told["omitted"] == sum(one["kind"] == "operation" for one in cluster.json("story", "--since", "1h")["entries"]) - 1
-    assert "kind must be one of" in cluster.kvctl("story", "--kind", "commands").stderr
+    assert told["omitted"] == sum(one["kind"] == "operation" for one in cluster.json("cluster", "events", "--since", "1h")["entries"]) - 1
+    assert "kind must be one of" in cluster.kvctl("cluster", "events", "--kind", "commands").stderr
 
 
 def test_slow_requests_are_chosen_by_the_controller(page):
@@ -420,11 +420,11 @@ def test_the_runbooks_of_alerts_only_look(page):
 def test_the_steps_of_a_runbook_are_done_one_by_one(page, cluster):
     assert cluster.kvctl("config", "set", "repair", "off").returncode == 0
     cluster.wait_until_healthy()
-    lost = max(cluster.json("nodes")["nodes"], key=lambda node: node["replicas"])["name"]
+    lost = max(cluster.json("node", "list")["nodes"], key=lambda node: node["replicas"])["name"]
     go(page, f"runbook?code=KVNodeDown&node={lost}")
     expect(page.locator(".step.needless")).to_contain_text(f"Not applicable now: {lost} is up and healthy")
     cluster.kill(lost)
-    wait_for(lambda: cluster.json("runbook", "RK020")["names"].get("node") == lost, what="the finding")
+    wait_for(lambda: cluster.json("debug", "runbook", "RK020")["names"].get("node") == lost, what="the finding")
     wait_for(lambda: cluster.kvctl("replace", lost, "--dry-run").returncode == 0, what="a spare that is well")
     go(page, "runbook?code=RK020")
     button = page.get_by_role("button", name=f"Replace {lost}")
@@ -436,7 +436,7 @@ def test_the_steps_of_a_runbook_are_done_one_by_one(page, cluster):
     expect(page.locator("dialog .plan")).to_be_visible()
     page.locator("dialog").get_by_role("button", name="Apply").click()
     expect(page.locator(".step.done")).to_contain_text(f"kvctl replace {lost}")
-    assert cluster.kvctl("runbook", "RK020", "node", lost).stdout.endswith(f": kvctl node remove {lost} --yes\n")
+    assert cluster.kvctl("debug", "runbook", "RK020", "node", lost).stdout.endswith(f": kvctl node remove {lost} --yes\n")
     page.get_by_role("button", name=f"Remove {lost}").click()
     page.get_by_label(f"Type {lost}").fill(lost)
     page.locator("dialog").get_by_role("button", name="Apply").click()
@@ -444,7 +444,7 @@ def test_the_steps_of_a_runbook_are_done_one_by_one(page, cluster):
     # The browser has kept nothing of it.
     page.reload()
     expect(page.locator(".verdict")).to_contain_text("2 of 2 steps done")
-    assert cluster.kvctl("heat", "--node", lost).returncode == 0
+    assert cluster.kvctl("load", "heat", "--node", lost).returncode == 0
     # The playground does not wait for it.
     again = cluster.kvctl("playground", "up", "--detach")
     assert again.returncode == 0 and f"not waiting for {lost}" in again.stderr, again.stderr

@@ -62,7 +62,7 @@ def series(age=0, **lines):
 
 
 def test_overview_of_a_running_cluster(page, cluster):
-    nodes = cluster.json("nodes")["nodes"]
+    nodes = cluster.json("node", "list")["nodes"]
     expect(page.locator(".cluster-name strong")).to_have_text(call(page, "overview")["name"])
     expect(tile(page, "Live nodes")).to_have_text(f"{len(nodes)} / {len(nodes)}")
     expect(tile(page, "Unavailable shards")).to_have_text("0")
@@ -80,11 +80,11 @@ def test_kvctl_who_reports_latency_and_slow_requests(cluster):
 
     def is_reported():
         client.hget("orders", "a1")
-        answers = cluster.json("who")["answers"]
+        answers = cluster.json("load", "who")["answers"]
         return answers["slowestPercentMs"] and any(period["slow"] for period in answers["troubles"])
 
     wait_for(is_reported, what="the slow request in the routers' figures")
-    lines = cluster.kvctl("who").stdout.splitlines()
+    lines = cluster.kvctl("load", "who").stdout.splitlines()
     assert re.fullmatch(r"[\d.]+ requests/s, p99 about [\d.]+ m?s, (no errors|\d+ errors? in \d+ commands)", lines[1])
     assert re.match(r"in the last .*: \d+ slow requests?, \d+ errors?; ", lines[-1])
 

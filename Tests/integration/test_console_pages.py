@@ -74,7 +74,7 @@ def test_node_page_lists_disks_and_replicas_and_starts_maintenance(page, cluster
     name = cluster.group_of("orders")["replicas"][0]["node"]
 
     def node():
-        return next(node for node in cluster.json("nodes")["nodes"] if node["name"] == name)
+        return next(node for node in cluster.json("node", "list")["nodes"] if node["name"] == name)
 
     go(page, "nodes")
     card(page, "nodes").get_by_role("link", name=name).click()
@@ -156,10 +156,10 @@ def test_split_leads_to_its_operation_and_can_be_reverted(page, cluster):
     operation = cluster.json("ops", "show", re.search(r"op=(\d+)", page.url)[1])
     assert operation["work"]["cut"] == "m"
     expect(card(page, "reason")).to_contain_text(operation["reason"])
-    expect(card(page, "steps")).to_contain_text(cluster.json("events", "op", operation["id"])["entries"][-1]["text"])
+    expect(card(page, "steps")).to_contain_text(cluster.json("cluster", "events", "op", operation["id"])["entries"][-1]["text"])
     press(page, "Revert")
     apply(page, operation["undo"])
-    wait_for(lambda: len(cluster.json("shards", "orders")["shards"]) == 1, what="the merge")
+    wait_for(lambda: len(cluster.json("shard", "list", "orders")["shards"]) == 1, what="the merge")
 
     # Links keep working after the controller has dropped the operation's record.
     respond(page, "ops.list", {"ok": True, "result": {"operations": []}})
@@ -216,7 +216,7 @@ def test_missing_data_is_unknown(page):
 
 @pytest.mark.extended
 def test_backups_page_follows_the_destination(page, cluster, backup):
-    wait_for(lambda: cluster.json("data-backup", "status")["recoveryPoint"], 120, "a recovery point")
+    wait_for(lambda: cluster.json("backup", "status", "--scope", "data")["recoveryPoint"], 120, "a recovery point")
     go(page, "backups")
     expect(tile(page, "Data backup")).to_contain_text("Up to date")
     expect(tile(page, "Metadata backup")).to_contain_text("Up to date")
@@ -258,7 +258,7 @@ def test_table_and_node_pages_show_an_outage(page, cluster):
 @pytest.mark.extended
 def test_heat_map_of_a_new_cluster_starts_with_its_data(page, cluster):
     client = cluster.redis()
-    wait_for(lambda: client.hget("orders", "a") and cluster.json("heat")["rows"], 60, "recorded load")
+    wait_for(lambda: client.hget("orders", "a") and cluster.json("load", "heat")["rows"], 60, "recorded load")
     go(page, "heat?span=7d")
     page.locator(".heatmap canvas").click(position={"x": 1, "y": 1})
     # Without fitting, a column would cover most of an hour.

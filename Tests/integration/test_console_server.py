@@ -110,8 +110,8 @@ def test_the_answers_are_those_of_kvctl(cluster, open_browser):
     cluster.wait_until_healthy()
     told = open_browser.call("status")["result"]
     assert told["cluster"] == cluster.json("status")["cluster"] and told["verdict"] == "healthy"
-    assert open_browser.call("who")["result"].keys() == cluster.json("who").keys()
-    assert open_browser.call("slow")["result"].keys() == cluster.json("slow").keys()
+    assert open_browser.call("who")["result"].keys() == cluster.json("load", "who").keys()
+    assert open_browser.call("slow")["result"].keys() == cluster.json("load", "slow").keys()
     session = open_browser.post("session", {})[1]["result"]
     assert (session["user"], session["role"]) == (None, "admin"), "as with kvctl"
 
@@ -178,7 +178,7 @@ def test_roles_and_the_audit_log_have_who_was_proven(closed, browser):
     other = Browser(browser.address, secure=True)
     assert other.login("otto", "ottos word")["result"]["user"] == "otto"
     assert other.call("table.create", name="ottos")["ok"]
-    commands = closed.json("audit")["commands"]
+    commands = closed.json("audit", "list")["commands"]
     assert [(one["proven"], one["caller"], one["outcome"]) for one in commands if one["verb"] == "table.create"] == [
         ("user otto", "console", "done")]
     assert {one["proven"] for one in commands if one["verb"] == "console.login"} == {"user vera", "user otto"}
@@ -207,7 +207,7 @@ def test_plain_http_is_told_that_the_port_speaks_tls(closed):
         answer = connection.getresponse()
         assert (answer.status, answer.read()) == (400, b"this port speaks TLS: use https://\n")
         connection.close()
-    assert "clients" in closed.json("who"), "kvctl goes on by TLS"
+    assert "clients" in closed.json("load", "who"), "kvctl goes on by TLS"
     assert closed.kvctl("debug", "page", acting(closed)["name"], "/debug/settings").returncode == 0
 
 
@@ -219,8 +219,8 @@ def test_the_seal_and_the_state_of_a_node_are_proof_enough(closed, tmp_path):
     assert "no 'state' file that names a CA" in status().stderr
     shutil.copy(next(closed.directory.glob("**/node-1/**/security/state")), tmp_path)
     assert "does not match the cluster's current CA" in status().stderr
-    nodes = ",".join(node["rpc"] for node in closed.json("nodes")["nodes"])
-    recovered = run("kvctl", "recover", "--nodes", nodes, "--into", tmp_path / "new", "--name", "c", "--peers", "c=127.0.0.1:1", "--dry-run")
+    nodes = ",".join(node["rpc"] for node in closed.json("node", "list")["nodes"])
+    recovered = run("kvctl", "metadata", "recover", "--nodes", nodes, "--into", tmp_path / "new", "--name", "c", "--peers", "c=127.0.0.1:1", "--dry-run")
     assert "Runbooks/restore.md" in recovered.stderr.splitlines()[-1], recovered.stderr
     shutil.copy(closed.directory / "authority/seal", tmp_path)
     assert "nodes" in status().stdout

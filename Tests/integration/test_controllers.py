@@ -68,7 +68,7 @@ class Controllers(Cluster):
         tables = list(self.tables().values())
         ids = Counter(table["id"] for table in tables)
         assert max(ids.values(), default=1) == 1, ids
-        shards = self.json("shards")["shards"]
+        shards = self.json("shard", "list")["shards"]
         ids = Counter(shard["id"] for shard in shards)
         assert max(ids.values(), default=1) == 1, ids
         per_table = Counter(shard["table"] for shard in shards if shard["state"] != "dropping")
@@ -76,7 +76,7 @@ class Controllers(Cluster):
             if table["state"] == "active":
                 assert per_table[table["name"]] == table["shards"], table
                 assert shards_per_table in (None, table["shards"]), table
-        groups = self.json("groups")["groups"]
+        groups = self.json("group", "list")["groups"]
         replicas = Counter(r["replica"] for group in groups for r in group["replicas"])
         assert max(replicas.values()) == 1, replicas
 
@@ -154,7 +154,7 @@ def test_a_killed_acting_controller_is_replaced(controllers):
     doctor = controllers.json("doctor")
     assert doctor["verdict"] == "degraded"
     assert "RK002" in {finding["code"] for finding in doctor["findings"]}
-    texts = [decision["text"] for decision in controllers.json("why")["decisions"]]
+    texts = [decision["text"] for decision in controllers.json("cluster", "why")["decisions"]]
     assert any(text.startswith("became the active controller in term") and text.endswith(second) for text in texts)
     # A standby says who acts, and kvctl goes there.
     standby = next(name for name in NAMES if name not in (first, second))
@@ -226,7 +226,7 @@ def test_a_replacement_survives_its_controllers(controllers):
         controllers.wait_for_members(*NAMES)
 
     def done():
-        groups = controllers.json("groups")["groups"]
+        groups = controllers.json("group", "list")["groups"]
         for group in groups:
             nodes = sorted(replica["node"] for replica in group["replicas"])
             assert nodes == ["node-2", "node-3", "node-4"], group
@@ -262,8 +262,8 @@ def test_the_data_plane_serves_without_controllers(controllers):
     # The nodes speak for themselves.
     status = controllers.kvctl("status")
     assert status.returncode == 5 and status.stdout.startswith("uncontrolled: "), status
-    assert controllers.kvctl("groups").returncode == 3
-    page = controllers.kvctl("runbook", "KVControllerNotServing")
+    assert controllers.kvctl("group", "list").returncode == 3
+    page = controllers.kvctl("debug", "runbook", "KVControllerNotServing")
     assert page.returncode == 3 and "## Mitigation" in page.stdout, page
     # The leader of the table's group dies as well: its replicas elect by themselves.
     for name in ("node-1", "node-2"):

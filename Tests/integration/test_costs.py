@@ -51,7 +51,7 @@ def test_a_script_is_blamed_for_its_cpu_time_and_not_its_victim(fresh_cluster):
     assert 0.5 * used < wait_for(measured, what="the script in the nodes' reports") < 1.1 * used
 
     def report():
-        who = cluster.json("who")
+        who = cluster.json("load", "who")
         # The list is empty until the router first refreshes its report.
         return any(top["name"] == "reports" and top["nodesPercent"] > 75 for top in who["clients"][:1]) and who
 
@@ -60,16 +60,16 @@ def test_a_script_is_blamed_for_its_cpu_time_and_not_its_victim(fresh_cluster):
     assert clients["shop"]["operations"] > 5 * clients["reports"]["operations"]
     assert who["commands"][0]["name"] == name and commands[name]["p99Ms"] > 1
     assert commands["sadd"]["errors"] > 0 and commands["rpush"]["errors"] == 0
-    assert name in cluster.kvctl("who").stdout
+    assert name in cluster.kvctl("load", "who").stdout
     wait_for(lambda: any(sum(row["amounts"]) > 0.25e6 * used
-                         for row in cluster.json("heat", "--by", "time", "--client", "reports")["rows"]),
+                         for row in cluster.json("load", "heat", "--by", "time", "--client", "reports")["rows"]),
              what="the script's time in its client's heat map")
 
     def top():
         for _ in range(20):
             reports.eval(SCRIPT, 1, "report")
         gets(shop, "orders", 500)
-        tables = cluster.json("top")["tables"]
+        tables = cluster.json("load", "top")["tables"]
         return len(tables) == 2 and tables[1]["reads"] > tables[0]["writes"] and tables
 
     costliest, victim = wait_for(top, what="both tables in top")
@@ -90,7 +90,7 @@ def test_pipelined_gets_do_not_pay_for_the_replication_of_single_puts(fresh_clus
             gets(reader, "catalog", 500)
 
     def report():
-        who = cluster.json("who")
+        who = cluster.json("load", "who")
         clients = {one["name"]: one for one in who["clients"]}
         return "reader" in clients and clients["reader"]["operations"] > 9 * clients["writer"]["operations"] and clients
 

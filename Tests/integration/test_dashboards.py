@@ -167,9 +167,9 @@ def watched(tmp_path_factory):
     try:
         cluster.up()
         cluster.wait_until_risen()
-        wait_for(lambda: cluster.kvctl("data-backup", "now").returncode == 0, what="nodes that store their changes")
-        for words in ("backup now", "backup verify", "table create tried", "data-backup verify",
-                      "data-backup drill tried --wait"):
+        wait_for(lambda: cluster.kvctl("backup", "now", "--scope", "data").returncode == 0, what="nodes that store their changes")
+        for words in ("backup now", "backup verify", "table create tried", "backup verify --scope data",
+                      "backup drill tried --wait"):
             done = cluster.kvctl(*words.split())
             assert done.returncode == 0, f"{words}: {done.stderr}"
         cluster.prometheus = Prometheus(cluster.info["prometheus"]["url"])

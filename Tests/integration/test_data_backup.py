@@ -70,13 +70,13 @@ class BackedUp(Cluster):
     def store_everything(self, *names):
         """`data-backup now`, after which the moment of the request can be had of these tables."""
         asked = int(time.time() * 1000)
-        self.work("data-backup", "now")
-        newest = {table["name"]: table["newest"] for table in self.json("data-backup", "list")["tables"]}
+        self.work("backup", "now", "--scope", "data")
+        newest = {table["name"]: table["newest"] for table in self.json("backup", "points")["tables"]}
         assert all(newest[name] >= asked for name in names), (asked, newest)
 
     def restore(self, moment, table, name, *flags):
         """Starts it; returns the operation."""
-        self.work("restore-table", table, "--at", text(moment), "--as", name, "--no-wait", *flags)
+        self.work("table", "restore", table, "--at", text(moment), "--as", name, "--no-wait", *flags)
         return name
 
     def wait_for_tables(self, *names, seconds=120):
@@ -112,8 +112,8 @@ def test_any_moment_while_nodes_die_and_shards_move(backed_up, moments):
     cluster.work("table", "create", "hash", "--partition", "hash", "--vranges", "4", "--engine", "btree")
     tables = ["range", "hash"]
     cluster.load(seed, tables, 4)
-    shard = cluster.json("shards", "range")["shards"][0]["id"]
-    cluster.work("move", shard, "--wait")
+    shard = cluster.json("shard", "list", "range")["shards"][0]["id"]
+    cluster.work("shard", "move", shard, "--wait")
     cluster.load(seed, tables, 3)
     victim = cluster.groups()[0]["leader"]
     cluster.kill(victim)
@@ -131,7 +131,7 @@ def test_any_moment_while_nodes_die_and_shards_move(backed_up, moments):
     cluster.work("table", "drop", "range", "--yes")
     with cluster.redis() as client:
         client.hset("hash", mapping={f"k{number:04}": "wrong" for number in range(KEYS)})
-    cluster.work("data-backup", "now")
+    cluster.work("backup", "now", "--scope", "data")
     cluster.restore(accident, "range", "range")
     cluster.restore(accident, "hash", "hash-before")
     drawn = seed.sample(cluster.moments, moments)
@@ -151,8 +151,8 @@ def test_any_moment_while_nodes_die_and_shards_move(backed_up, moments):
         cluster.wait_for_tables(name)
         assert cluster.records(name) == {key: value for key, value in whole.items()
                                          if b"k0100" <= key < b"k0300"}
-    cluster.work("data-backup", "drill", "hash", "--wait")
-    refused = cluster.kvctl("restore-table", "hash", "--at", "300d", "--as", "old")
+    cluster.work("backup", "drill", "hash", "--wait")
+    refused = cluster.kvctl("table", "restore", "hash", "--at", "300d", "--as", "old")
     assert refused.returncode == 7 and "hash" in refused.stderr, refused.stderr
 
 
@@ -182,8 +182,8 @@ def test_a_lost_site(tmp_path):
         try:
             found.up()
             found.wait_until_risen()
-            found.work("restore", "--data", "--from", cluster.metadata, "--dry-run")
-            found.work("restore", "--data", "--from", cluster.metadata)
+            found.work("backup", "restore", "--from", cluster.metadata, "--dry-run")
+            found.work("backup", "restore", "--from", cluster.metadata)
             after = found.records("range")
             for _, key, value in cluster.changes[known:]:
                 possible.setdefault(key, {None}).add(value)
@@ -196,10 +196,10 @@ def test_a_lost_site(tmp_path):
             assert [(quota["name"], quota["bytesLimit"]) for quota in found.json("quota", "list")["quotas"]] == [("anna", 1 << 20)]
             assert "anna" in {user["name"] for user in found.json("user", "list")["users"]}
             # Whoever was interrupted runs it again.
-            again = found.kvctl("restore", "--data", "--from", cluster.metadata, "-o", "json", timeout=120)
+            again = found.kvctl("backup", "restore", "--from", cluster.metadata, "-o", "json", timeout=120)
             assert again.returncode == 7 and "range" in json.loads(again.stdout)["present"], again.stderr
-            found.work("data-backup", "now")
-            listed = {table["name"]: table for table in found.json("data-backup", "list")["tables"]}
+            found.work("backup", "now", "--scope", "data")
+            listed = {table["name"]: table for table in found.json("backup", "points")["tables"]}
             assert listed["range"]["newest"] > 0
         finally:
             found.kvctl("playground", "down")
@@ -211,13 +211,13 @@ def test_damage_is_named_and_passed_by(backed_up):
     cluster, seed = backed_up, random.Random(3)
     cluster.redis().execute_command("KV.CREATE", "t")
     cluster.load(seed, ["t"], 3)
-    cluster.work("data-backup", "now")
-    cluster.work("data-backup", "verify")
+    cluster.work("backup", "now", "--scope", "data")
+    cluster.work("backup", "verify", "--scope", "data")
     # By its beginning the newest object with changes: every bit of it is needed for the newest moment.
     victim = max((path for path in cluster.data.iterdir() if "-c-" in path.name),
                  key=lambda path: path.stat().st_mtime)
     flip_byte(victim, victim.stat().st_size // 2)
-    found = cluster.kvctl("data-backup", "verify", "-o", "json")
+    found = cluster.kvctl("backup", "verify", "--scope", "data", "-o", "json")
     assert found.returncode == 5 and victim.name in found.stdout, found.stdout + found.stderr
     assert "RK066" in cluster.kvctl("doctor").stdout
     moment, _, records = cluster.moments[0]
@@ -231,19 +231,19 @@ def test_a_place_that_was_emptied_is_told(backed_up):
     cluster = backed_up
     cluster.redis().execute_command("KV.CREATE", "t")
     cluster.load(random.Random(5), ["t"], 1)
-    cluster.work("data-backup", "now")
+    cluster.work("backup", "now", "--scope", "data")
     for moment, cause in ("30d", "it begins at"), ("2100-01-01", "in the future"):
-        refused = cluster.kvctl("data-backup", "keep", "--at", moment)
+        refused = cluster.kvctl("backup", "keep", "--at", moment)
         assert refused.returncode != 0 and cause in refused.stderr, refused
     # Until then a table counts as new.
     time.sleep(30)
-    cluster.work("data-backup", "now")
+    cluster.work("backup", "now", "--scope", "data")
     for path in cluster.data.iterdir():
         path.unlink(missing_ok=True)
-    refused = cluster.kvctl("data-backup", "now")
+    refused = cluster.kvctl("backup", "now", "--scope", "data")
     assert refused.returncode != 0, refused
     wait_for(lambda: "was emptied" in cluster.kvctl("doctor").stdout, what="a finding")
-    wait_for(lambda: cluster.kvctl("data-backup", "now").returncode == 0, 120, "new copies")
+    wait_for(lambda: cluster.kvctl("backup", "now", "--scope", "data").returncode == 0, 120, "new copies")
     cluster.restore(int(time.time() * 1000), "t", "again")
     cluster.wait_for_tables("again")
     assert cluster.records("again") == cluster.model["t"]

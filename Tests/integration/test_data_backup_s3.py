@@ -93,8 +93,8 @@ def test_a_bucket_that_is_busy_slow_and_lets_nothing_go(tmp_path):
 
         cluster.redis().execute_command("KV.CREATE", "dropped")
         cluster.load(seed, ["dropped"], 2)
-        cluster.work("data-backup", "now")
-        assert "S3 credentials" in cluster.kvctl("data-backup", "kit").stdout
+        cluster.work("backup", "now", "--scope", "data")
+        assert "S3 credentials" in cluster.kvctl("backup", "kit", "--scope", "data").stdout
         old = changes()
         cluster.work("table", "drop", "dropped", "--yes")
         dropped = time.monotonic()
@@ -108,21 +108,21 @@ def test_a_bucket_that_is_busy_slow_and_lets_nothing_go(tmp_path):
         cluster.load(seed, ["t"], 3)
         double.delay = 0.5
         cluster.load(seed, ["t"], 3)
-        cluster.work("data-backup", "now")
+        cluster.work("backup", "now", "--scope", "data")
         restore_some(cluster, seed, 2)
         double.delay = 0
-        cluster.work("data-backup", "verify")
+        cluster.work("backup", "verify", "--scope", "data")
         # What nobody needs is kept for as long as it is locked, and not a moment longer.
         cluster.work("config", "set", "data-backup.keep", "60s")
         time.sleep(max(0, dropped + 65 - time.monotonic()))
-        cluster.work("data-backup", "now")
-        assert "refused to delete" in cluster.json("data-backup", "status")["retentionProblem"]
+        cluster.work("backup", "now", "--scope", "data")
+        assert "refused to delete" in cluster.json("backup", "status", "--scope", "data")["retentionProblem"]
         assert old <= changes()
         double.is_locked = False
-        cluster.work("data-backup", "now")
-        assert "refused to delete" not in cluster.json("data-backup", "status")["retentionProblem"]
+        cluster.work("backup", "now", "--scope", "data")
+        assert "refused to delete" not in cluster.json("backup", "status", "--scope", "data")["retentionProblem"]
         assert not old & changes()
-        cluster.work("data-backup", "verify")
+        cluster.work("backup", "verify", "--scope", "data")
         cluster.moments = [(int(time.time() * 1000), "t", dict(cluster.model["t"]))]
         restore_some(cluster, seed, 1)
     double.close()
@@ -139,7 +139,7 @@ def test_a_store_of_another_make(tmp_path):
             cluster.load(seed, ["t"], 3)
             write_keys(keys, *second)
             cluster.load(seed, ["t"], 3)
-            cluster.work("data-backup", "now")
+            cluster.work("backup", "now", "--scope", "data")
             restore_some(cluster, seed, 2)
-            cluster.work("data-backup", "verify")
-            assert cluster.json("data-backup", "status")["problem"] == ""
+            cluster.work("backup", "verify", "--scope", "data")
+            assert cluster.json("backup", "status", "--scope", "data")["problem"] == ""

@@ -11,12 +11,12 @@ def test_controllers_alone_store_nothing(tmp_path):
     try:
         cluster.up()
         cluster.wait_until_risen()
-        status = cluster.kvctl("data-backup", "status")
+        status = cluster.kvctl("backup", "status", "--scope", "data")
         assert status.returncode == 5, status.stdout + status.stderr
         assert "no node has a backup destination" in status.stdout and "less than a second" not in status.stdout
         wait_for(lambda: "RK064" in cluster.kvctl("doctor").stdout, what="a finding")
         # What has no answer has an empty one.
-        kept = cluster.kvctl("data-backup", "keep", "--at", "1s", "-o", "json")
+        kept = cluster.kvctl("backup", "keep", "--at", "1s", "-o", "json")
         assert kept.returncode == 0 and json.loads(kept.stdout) == {}, kept.stdout + kept.stderr
     finally:
         cluster.down("--wipe", "--yes")

@@ -45,7 +45,7 @@ def test_changes_wait_while_the_place_is_away(tmp_path):
         away.rename(mount)
         # They try again every 30 s at the latest.
         wait_for(lambda: max(told(cluster, "lag_seconds")) < 2, 60, "a backup that is current again")
-        cluster.work("data-backup", "now")
+        cluster.work("backup", "now", "--scope", "data")
         for name, (moment, table, records) in {"before": before, "after": after}.items():
             cluster.restore(moment, table, name)
             cluster.wait_for_tables(name)
@@ -68,7 +68,7 @@ def test_a_gap_ends_with_new_copies(tmp_path):
         cluster.redis().execute_command("KV.CREATE", "t")
         tables = ["t", "carts"]
         cluster.load(seed, tables, 2)
-        cluster.work("data-backup", "now")
+        cluster.work("backup", "now", "--scope", "data")
         cluster.down()
         cluster.environment = small_logs
         cluster.up()
@@ -84,7 +84,7 @@ def test_a_gap_ends_with_new_copies(tmp_path):
         cluster.load(seed, tables, 2)
         # From the first copy on there is no gap.
         for table in tables:
-            wait_for(lambda table=table: cluster.kvctl("restore-table", table, "--at", text(int(time.time() * 1000)),
+            wait_for(lambda table=table: cluster.kvctl("table", "restore", table, "--at", text(int(time.time() * 1000)),
                                                        "--as", f"{table}-after", "--no-wait").returncode == 0,
                      30, "a moment that can be restored")
         for table in tables:

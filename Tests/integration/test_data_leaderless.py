@@ -47,13 +47,13 @@ def test_a_dropped_table_comes_back_as_it_was(started):
         moment = int(time.time() * 1000)
         time.sleep(0.002)
         execute("KV.PUT", "kept", "later", "wrong")
-        cluster.work("data-backup", "now")
-        listed, = [table for table in cluster.json("data-backup", "list")["tables"] if table["name"] == "kept"]
+        cluster.work("backup", "now", "--scope", "data")
+        listed, = [table for table in cluster.json("backup", "points")["tables"] if table["name"] == "kept"]
         assert 0 < listed["oldest"] <= moment <= listed["newest"]
-        refused = cluster.kvctl("data-backup", "drill", "kept")
+        refused = cluster.kvctl("backup", "drill", "kept")
         assert refused.returncode == 7 and "is a quorum table" in refused.stderr, refused.stderr
         cluster.work("table", "drop", "kept", "--yes")
-        plan = cluster.json("restore-table", "kept", "--at", text(moment), "--as", "old", "--dry-run")
+        plan = cluster.json("table", "restore", "kept", "--at", text(moment), "--as", "old", "--dry-run")
         assert plan["isLeaderless"] and plan["mayLack"] is None
         cluster.restore(moment, "kept", "old")
         cluster.wait_for_tables("old")
@@ -62,7 +62,7 @@ def test_a_dropped_table_comes_back_as_it_was(started):
         assert sorted(values) == [b"milk", b"tea"]
         execute("KV.PUT", "old", "both", "one", "CONTEXT", context)
         assert execute("KV.GET", "old", "both")[0] == [b"one"]
-    cluster.work("data-backup", "verify")
+    cluster.work("backup", "verify", "--scope", "data")
 
 
 @pytest.mark.extended
@@ -98,22 +98,22 @@ def test_any_moment_while_owners_die_and_are_replaced(started):
     cluster.kill("node-2")
     load()
     cluster.start("node-2")
-    cluster.work("data-backup", "now")
-    wait_for(lambda: not any(group["pagesDue"] for group in cluster.json("data-backup", "status")["groups"]),
+    cluster.work("backup", "now", "--scope", "data")
+    wait_for(lambda: not any(group["pagesDue"] for group in cluster.json("backup", "status", "--scope", "data")["groups"]),
              60, "copies behind a gap")
     cluster.kill("node-3")
     load()
     cluster.work("replace", "node-3", "--no-wait")
     load()
     # Not the end of the operation: a substitute of the sloppy table on that node is waited for five minutes.
-    wait_for(lambda: not any(one["replicas"] for one in cluster.json("nodes")["nodes"] if one["name"] == "node-3"),
+    wait_for(lambda: not any(one["replicas"] for one in cluster.json("node", "list")["nodes"] if one["name"] == "node-3"),
              120, "new owners")
     load()
     # What the new owners sent is needed now, and they are given the records while another one is away.
     cluster.kill("node-1")
     load()
-    cluster.work("data-backup", "now")
-    assert cluster.json("data-backup", "status")["lagMillis"] < 10_000
+    cluster.work("backup", "now", "--scope", "data")
+    assert cluster.json("backup", "status", "--scope", "data")["lagMillis"] < 10_000
     for number, (moment, table, _) in enumerate(chosen):
         cluster.restore(moment, table, f"at-{number}")
     cluster.wait_for_tables(*(f"at-{number}" for number in range(len(chosen))), seconds=240)
@@ -123,7 +123,7 @@ def test_any_moment_while_owners_die_and_are_replaced(started):
     cluster.restore(moment, table, "part", "--from", "k0100", "--to", "k0300")
     cluster.wait_for_tables("part")
     assert cluster.records("part") == {key: value for key, value in records.items() if b"k0100" <= key < b"k0300"}
-    cluster.work("data-backup", "verify")
+    cluster.work("backup", "verify", "--scope", "data")
 
 
 @pytest.mark.long
@@ -134,12 +134,12 @@ def test_a_lost_site_of_which_one_node_was_gone_before(started):
     cluster.load(seed, ["carts", "led"], 3)
     cluster.kill("node-2")
     cluster.load(seed, ["carts"], 3)
-    cluster.work("data-backup", "now")
+    cluster.work("backup", "now", "--scope", "data")
     before = terms(cluster, "carts")
     cluster.kill(*(name for name in cluster.daemons if name != "node-2"))
     cluster.kvctl("playground", "down", "--wipe", "--yes")
     found = started("found", 4)
-    found.work("restore", "--data", "--from", cluster.metadata)
+    found.work("backup", "restore", "--from", cluster.metadata)
     assert terms(found, "carts") == before
     for table, records in cluster.model.items():
         assert found.records(table) == records

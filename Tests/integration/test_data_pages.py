@@ -17,7 +17,7 @@ def test_a_restored_table_can_be_restored(tmp_path):
         cluster.up()
         cluster.redis().execute_command("KV.CREATE", "t")
         cluster.load(seed, ["t"], 3)
-        cluster.work("data-backup", "now")
+        cluster.work("backup", "now", "--scope", "data")
         moment, table, records = cluster.moments[-1]
         cluster.restore(moment, table, "copy")
         cluster.wait_for_tables("copy")
@@ -30,7 +30,7 @@ def test_a_restored_table_can_be_restored(tmp_path):
         # What is written and deleted since counts above the page.
         cluster.model["copy"] = dict(records)
         cluster.load(seed, ["copy"], 3)
-        cluster.work("data-backup", "now")
+        cluster.work("backup", "now", "--scope", "data")
         moment, table, records = cluster.moments[-1]
         assert table == "copy"
         cluster.restore(moment, table, "again")

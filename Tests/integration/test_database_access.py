@@ -32,7 +32,7 @@ def test_a_user_owns_one_database(cluster):
     do(cluster, "database", "create", "5", "--sharded", "--shards", "2")
     cache.say("SELECT", "3")
     assert cache.say("SET", "k", "v") == cache.say("FLUSHDB") == b"OK"
-    created = [entry for entry in cluster.json("audit")["commands"] if "_db3" in str(entry) and entry["verb"] == "table.create"]
+    created = [entry for entry in cluster.json("audit", "list")["commands"] if "_db3" in str(entry) and entry["verb"] == "table.create"]
     assert "cache" in str(created)
 
     for rule in ("*=all@16", "*=all@", "*=@3"):
@@ -71,7 +71,7 @@ def test_exports_and_restores_follow_the_scope(cluster, tmp_path):
             result = do(ops, "keys", "export", "*", "--database", number, *flags)
             assert {entry["key"] for entry in exported(result.stdout)} == expected
             assert ("may read" in result.stderr) == (number != "8")
-    refused = ops.kvctl("restore-table", "_db10", *at, "--as", "_db11")
+    refused = ops.kvctl("table", "restore", "_db10", *at, "--as", "_db11")
     assert refused.returncode == REFUSED and "may read _db11" in refused.stderr
 
 

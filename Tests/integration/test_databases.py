@@ -58,16 +58,16 @@ def test_a_flush_is_undone_from_the_backup(cluster, number, tmp_path):
     assert client.flushdb() and not state(client, "k")
     client.set("later", "v")
     after = now(cluster)
-    assert any(entry["verb"] == "database.flush" for entry in cluster.json("audit")["commands"])
+    assert any(entry["verb"] == "database.flush" for entry in cluster.json("audit", "list")["commands"])
     # Database 0 also lists the table.
     assert keys(cluster, "export", "*", tmp_path / "keys.jsonl", "--at", after, *flags)["keys"] == 1 + (number == 0)
     assert counts(keys(cluster, "restore", "k*", "--at", before, *flags)) == {"created": 21}
     assert state(client, "k") == original
     if number > 0:
         for copy, moment, expected in ((10 + number, before, original), (12 + number, after, {})):
-            do(cluster, "restore-table", f"_db{number}", "--at", moment, "--as", f"_db{copy}", "--wait")
+            do(cluster, "table", "restore", f"_db{number}", "--at", moment, "--as", f"_db{copy}", "--wait")
             assert state(connect(cluster, copy), "k") == expected
-        partial = cluster.kvctl("restore-table", f"_db{number}", "--at", before, "--as", "_db15", "--from", "k1")
+        partial = cluster.kvctl("table", "restore", f"_db{number}", "--at", before, "--as", "_db15", "--from", "k1")
         assert partial.returncode == REFUSED and "key range" in partial.stderr
 
 
@@ -110,14 +110,14 @@ def test_flushes_and_drops_are_named_recovery_points(cluster):
     assert client.get("generation") == b"second" and len(client.lrange("queue", 0, -1)) == 100
     client.set("generation", "third")
     do(cluster, "database", "drop", "9", "--yes")
-    do(cluster, "restore-table", "_db9", "--before-drop", "--as", "_db9", "--wait")
+    do(cluster, "table", "restore", "_db9", "--before-drop", "--as", "_db9", "--wait")
     assert wait_for(lambda: connect(cluster, 9).get("generation")) == b"third"
-    listed = [one for one in cluster.json("data-backup", "list")["deletions"] if one["table"] == "_db9"]
+    listed = [one for one in cluster.json("backup", "points")["deletions"] if one["table"] == "_db9"]
     assert [one["kind"] for one in listed] == ["drop", "flush", "flush"]
-    assert listed[2]["point"] in cluster.kvctl("data-backup", "list").stdout
+    assert listed[2]["point"] in cluster.kvctl("backup", "points").stdout
     assert counts(keys(cluster, "restore", "gen*", *flags, "--at", listed[2]["point"], "--prefix", "old:")) == {"created": 1}
     assert connect(cluster, 9).get("old:generation") == b"first"
-    assert cluster.kvctl("restore-table", "never", "--before-drop", "--as", "copy").returncode == REFUSED
+    assert cluster.kvctl("table", "restore", "never", "--before-drop", "--as", "copy").returncode == REFUSED
 
 
 def test_a_flush_needs_the_drop_permission_on_all_keys(secure_cluster):

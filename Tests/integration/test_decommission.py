@@ -17,7 +17,7 @@ def pool(tmp_path):
     patient = {"KVCONTROLLERD_NODE_SUSPECT_AFTER": "10s", "KVCONTROLLERD_NODE_DOWN_AFTER": "11s"}
     for cluster in _running(tmp_path / "pool", "--nodes", "6", "--spares", "3", environment=patient):
         cluster.wait_until_risen()
-        assert cluster.kvctl("put", "t", "k", "v").returncode == 0
+        assert cluster.kvctl("record", "put", "t", "k", "v").returncode == 0
         cluster.wait_until_caught_up()
         yield cluster
 
@@ -27,7 +27,7 @@ def decommissions(cluster):
 
 
 def nodes(cluster):
-    return {node["name"]: node for node in cluster.json("nodes")["nodes"]}
+    return {node["name"]: node for node in cluster.json("node", "list")["nodes"]}
 
 
 def block_the_drain(cluster):
@@ -63,8 +63,8 @@ def test_a_decommission_outlives_kvctl_and_its_controller(pool):
     assert pool.json("ops", "watch", str(operation["id"]))["step"] == "done"
     after = nodes(pool)
     assert [(after[name]["replicas"], after[name]["weight"]) for name in LEAVING] == [(0, 0)] * 3
-    assert pool.json("get", "t", "k")["value"] == "v"
-    assert "node.decommission" in [entry["verb"] for entry in pool.json("audit")["commands"]]
+    assert pool.json("record", "get", "t", "k")["value"] == "v"
+    assert "node.decommission" in [entry["verb"] for entry in pool.json("audit", "list")["commands"]]
 
 
 @pytest.mark.extended
@@ -94,10 +94,3 @@ def test_a_decommission_that_fails_before_its_first_drain_exits_as_refused():
                         ops_show=failed, ops_list={"operations": []}) as fake:
         result = run("kvctl", "node", "decommission", "n", "--yes", *fake.flags)
     assert result.returncode == REFUSED and "no drain was started" in result.stderr, result
-
-
-def test_no_wait_is_refused_below_format_version_7():
-    with FakeController(node_decommission_check={"nodes": ["n"]}) as fake:
-        result = run("kvctl", "node", "decommission", "n", "--yes", "--no-wait", *fake.flags)
-    assert result.returncode == REFUSED and "format version 7" in result.stderr, result
-    assert "node.weight" not in fake.verbs()

@@ -32,7 +32,7 @@ def test_the_controller_splits_and_replaces_within_two_minutes(tmp_path):
         def kvctl(*arguments):
             return json.loads(run("kvctl", *arguments, "--dir", cluster, "-o", "json").stdout)
 
-        assert len({shard["group"] for shard in kvctl("shards", "orders")["shards"]}) > 1
+        assert len({shard["group"] for shard in kvctl("shard", "list", "orders")["shards"]}) > 1
         methods = {one["work"]["method"]["kind"] for one in kvctl("ops", "list")["operations"] if "method" in one.get("work", {})}
         assert methods == {"handover", "copy"}
         status = kvctl("status")

@@ -67,7 +67,7 @@ class Site(Cluster):
         return wait_for(taken, PATIENCE, f"kvctl {words}")
 
     def nodes(self):
-        return {node["name"]: node for node in self.json("nodes")["nodes"]}
+        return {node["name"]: node for node in self.json("node", "list")["nodes"]}
 
     def operations(self, *flags):
         return self.json("ops", "list", *flags)["operations"]
@@ -92,12 +92,13 @@ class Site(Cluster):
 
     def operate(self, kind, *flags):
         """Whether the cluster takes a drawn operation. Most are paused: with so few records they would be over at once."""
-        shard = self.source.choice(self.json("shards")["shards"])
+        shard = self.source.choice(self.json("shard", "list")["shards"])
         group = self.source.choice(self.groups())
         node = self.source.choice(group["replicas"])["node"]
-        arguments = {"split": [shard["table"], "--at", self.source.choice(KEYS)], "move": [shard["id"]], "merge": [shard["id"]],
-                     "drain": [node], "replace": [node], "transfer": [group["id"], node]}[kind]
-        begun = self.attempt(kind, *arguments, "--no-wait", "-o", "json", *flags)
+        words = {"split": ["split", shard["table"], "--at", self.source.choice(KEYS)], "move": ["shard", "move", shard["id"]],
+                 "merge": ["shard", "merge", shard["id"]], "drain": ["node", "drain", node], "replace": ["replace", node],
+                 "transfer": ["group", "transfer-leader", group["id"], node]}[kind]
+        begun = self.attempt(*words, "--no-wait", "-o", "json", *flags)
         if kind in ("split", "move", "merge") and begun.returncode != REFUSED:
             self.moved.add(shard["table"])
         if begun.returncode == 0 and self.source.random() < 0.7:
@@ -172,7 +173,7 @@ class Site(Cluster):
                 own = [one for one in self.operations() if one.get("from") == name and "parent" not in one
                        and one["kind"] in ("drain", "replaceNode")]
                 assert own and max(own, key=lambda one: one["id"])["step"] == "done", f"{name} is draining, and nothing drains it: {own}"
-                self.insist("drain", name, "--end")
+                self.insist("node", "drain", name, "--end")
 
     def check_tables(self):
         def settled():
@@ -216,7 +217,7 @@ def lose_metadata_with_a_backup(site):
     if site.source.random() < 0.8:
         site.insist("backup", "now")
     site.kill(*CONTROLLERS)
-    lose_metadata(site, "restore", "--from", site.backup)
+    lose_metadata(site, "metadata", "restore", "--from", site.backup)
 
 
 def lose_metadata_and_its_backup(site):
@@ -225,7 +226,7 @@ def lose_metadata_and_its_backup(site):
     shutil.rmtree(site.backup)
     if site.source.random() < 0.5:
         lose_copies(site)
-    lose_metadata(site, "recover")
+    lose_metadata(site, "metadata", "recover")
 
 
 def lose_a_majority(site):
@@ -256,7 +257,7 @@ def lose_nodes(site, lost):
 
     def led():
         leaderless = [group["id"] for group in site.groups() if not group["leader"]]
-        said = [site.attempt("group", "revive", group, "--yes", "--no-wait").stderr for group in leaderless]
+        said = [site.attempt("group", "unsafe-recover", group, "--yes", "--no-wait").stderr for group in leaderless]
         assert not leaderless, said
         return True
     wait_for(led, PATIENCE, "a leader for every group")

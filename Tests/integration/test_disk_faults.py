@@ -52,7 +52,7 @@ def test_a_full_disk_takes_no_puts_and_goes_on_by_itself(small_log_cluster, smal
             fill_up(path)
 
         def states():
-            nodes = {node["name"]: node for node in cluster.json("nodes")["nodes"]}
+            nodes = {node["name"]: node for node in cluster.json("node", "list")["nodes"]}
             return {disk["state"] for disk in nodes[victim]["disks"]}
         wait_for(lambda: "full" in states(), 60, "a report of the full disk")
         assert "RK022" in cluster.kvctl("doctor").stdout
@@ -99,7 +99,7 @@ def test_a_drain_makes_room_on_a_full_disk(small_log_cluster, small_disk):
         fill_up(path)
     wait_for(lambda: "is full: only deletes are accepted" in cluster.kvctl("doctor").stdout, 60,
              "a report of the full disk")
-    drained = cluster.kvctl("drain", victim, "--wait")
+    drained = cluster.kvctl("node", "drain", victim, "--wait")
     assert drained.returncode == 0, drained.stdout + drained.stderr
     wait_for(lambda: table_bytes(*disks) < 5 << 20, 60, "room")
     assert f"kvctl node drain {victim}" not in cluster.kvctl("doctor").stdout

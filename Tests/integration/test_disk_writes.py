@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 from conftest import BINARIES, _running, run, wait_for
+from harness.versions import COMMITS, LATEST
 from test_metrics import value
 from test_newer_formats import Log
 from test_storage import fill
@@ -48,7 +49,8 @@ def test_a_checkpoint_of_small_records_is_one_table_file(single):
     assert len(sizes()) == 1, sizes()
 
 
-@pytest.mark.parametrize("goes_back", [False, True], ids=["today", "released"])
+@pytest.mark.parametrize("released, goes_back", [*(pytest.param(version, False, id=f"{version}-today") for version in COMMITS),
+                                                 pytest.param(LATEST, True, id=f"{LATEST}-released")], indirect=["released"])
 @pytest.mark.extended_cases("0.1-today", "0.3-today", "0.4-today")
 def test_a_start_finds_the_end_of_a_reused_segment(upgraded, released, goes_back):
     directory = Path(upgraded.daemons["node-1"]["data"][0], "log")

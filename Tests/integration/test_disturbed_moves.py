@@ -45,7 +45,7 @@ def members(cluster, group):
 
 def lead(cluster, group, node):
     def leads():
-        cluster.kvctl("transfer", group, node, "--wait")
+        cluster.kvctl("group", "transfer-leader", group, node, "--wait")
         return any(one["id"] == group and one["leader"] == node for one in cluster.groups())
     wait_for(leads, 60, f"{node} to lead group {group}")
 
@@ -53,7 +53,7 @@ def lead(cluster, group, node):
 def start_move(cluster, to=None):
     """By default to the other one of two groups. Returns the operation, the source and the target."""
     [shard] = shards(cluster)
-    operation = cluster.json("move", shard["id"], "--to", to or 3 - shard["group"], "--no-wait")["id"]
+    operation = cluster.json("shard", "move", shard["id"], "--to", to or 3 - shard["group"], "--no-wait")["id"]
     reach(cluster, operation, MIB)
     return operation, shard["group"], shards(cluster)[0]["group"]
 
@@ -92,7 +92,7 @@ def test_an_unfinished_operation_completes_after_an_upgrade(old_cluster, kind):
     nodes = [name for name in cluster.daemons if name.startswith("node")]
     labels = {"class": "move" if kind == "move" else "repair"}
     wait_for(lambda: total(cluster, "kvnode_background_bytes_total", nodes, **labels) > MIB, 60, "the copy to continue")
-    succeed(cluster, "upgrade", "finish", "--yes")
+    succeed(cluster, "upgrade", "finalize", "--yes")
     assert not shown(cluster, operation)["finished"]
     assert wait_for_end(cluster, operation, 120)["step"] == "done"
     lead(cluster, shards(cluster)[0]["group"], "node-3" if kind == "move" else "node-4")
@@ -158,11 +158,11 @@ def test_a_source_is_revived_without_its_fence(cluster):
     new = write(cluster, 12 * MIB, seed=2)
     operation, source, target = start_move(cluster, "new")
     succeed(cluster, "ops", "pause", operation)
-    succeed(cluster, "put", "table", "during", "the move")
+    succeed(cluster, "record", "put", "table", "during", "the move")
     assert not set(lost) & set(members(cluster, target))
     cluster.kill(*lost)
     cluster.kvctl("playground", "start", survivor, "--timeout", "1s")
-    wait_for(lambda: succeed(cluster, "group", "revive", source, "--yes", "--wait"), 60)
+    wait_for(lambda: succeed(cluster, "group", "unsafe-recover", source, "--yes", "--wait"), 60)
     wait_for(lambda: reconciliation(cluster)["finished"], 60, "the end of the reconciliation")
     succeed(cluster, "ops", "resume", operation, "--no-wait")
     assert wait_for_end(cluster, operation, 120)["step"] == "done"
@@ -196,7 +196,7 @@ def test_replicas_end_equal_if_one_had_copied_what_the_source_lost(cluster):
     cluster.kill(ahead, *lost)
     for node in [survivor, *behind, ahead]:
         cluster.kvctl("playground", "start", node, "--timeout", "1s")
-    wait_for(lambda: succeed(cluster, "group", "revive", source, "--yes", "--wait"), 60)
+    wait_for(lambda: succeed(cluster, "group", "unsafe-recover", source, "--yes", "--wait"), 60)
     wait_for(lambda: reconciliation(cluster)["finished"], 60, "the end of the reconciliation")
     succeed(cluster, "ops", "resume", operation, "--no-wait")
     for event in ("copying the remaining records through the Raft log", "receiving a snapshot"):

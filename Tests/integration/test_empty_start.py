@@ -14,12 +14,12 @@ def start_empty_once(cluster):
     """Leaves the nodes stopped, with their real data back in place."""
     cluster.up()
     succeeds(cluster, "table", "create", "t")
-    succeeds(cluster, "put", "t", "key", "value")
+    succeeds(cluster, "record", "put", "t", "key", "value")
     cluster.kill(*NODES)
     for node in NODES:
         (cluster.directory / node / "data").rename(cluster.directory / node / "real")
         cluster.kvctl("playground", "start", node, "--timeout", "1s")
-    wait_for(lambda: sum("~" in node["name"] for node in cluster.json("nodes")["nodes"]) == 3, what="three new nodes")
+    wait_for(lambda: sum("~" in node["name"] for node in cluster.json("node", "list")["nodes"]) == 3, what="three new nodes")
     cluster.kill(*NODES)
     for node in NODES:
         (cluster.directory / node / "data").rename(cluster.directory / node / "interim")
@@ -28,7 +28,7 @@ def start_empty_once(cluster):
 
 def check_recovered(cluster):
     succeeds(cluster, "doctor")
-    assert cluster.kvctl("get", "t", "key").stdout == "value\n"
+    assert cluster.kvctl("record", "get", "t", "key").stdout == "value\n"
     assert {replica["node"] for replica in cluster.group_of("t")["replicas"]} == set(NODES)
 
 
@@ -48,7 +48,7 @@ def test_real_nodes_return_with_their_certificates(tmp_path, rotates):
         # A rotation ends only when every node has renewed its certificate.
         rotation = cluster.kvctl("certs", "rotate")
         assert rotation.returncode == 0, rotation.stderr
-        wait_for(lambda: [one["number"] for one in cluster.json("certs")["authorities"]] == [2], 60, "the new CA")
+        wait_for(lambda: [one["number"] for one in cluster.json("certs", "list")["authorities"]] == [2], 60, "the new CA")
         check_recovered(cluster)
     finally:
         cluster.down()

@@ -50,10 +50,10 @@ def test_the_total_of_a_restore_is_not_that_of_its_compressed_backup(cluster):
     fill(cluster, "restored", 600)
     moment = text(int(time.time() * 1000))
     cluster.store_everything("restored")
-    check_total(cluster, cluster.json("restore-table", "restored", "--at", moment, "--as", "copy", "--no-wait")["id"], 600)
+    check_total(cluster, cluster.json("table", "restore", "restored", "--at", moment, "--as", "copy", "--no-wait")["id"], 600)
 
 
 def test_the_total_of_an_uneven_split_is_counted(cluster):
     fill(cluster, "split", 2600)
-    wait_for(lambda: [one for one in cluster.json("shards", "split")["shards"] if one["records"] == 2600], 60)
+    wait_for(lambda: [one for one in cluster.json("shard", "list", "split")["shards"] if one["records"] == 2600], 60)
     check_total(cluster, cluster.json("split", "split", "--at", "k2040", "--no-wait")["id"], 560)

@@ -207,7 +207,7 @@ def test_playground_keeps_its_metadata_over_a_restart(controllers):
         assert client.hget("many", "k42") == b"v42"
     refused = controllers.kvctl("controller", "add", "another", "127.0.0.1:1")
     assert refused.returncode != 0 and "etcd" in refused.stderr
-    asked = controllers.json("audit")["commands"][-1]
+    asked = controllers.json("audit", "list")["commands"][-1]
     assert (asked["verb"], asked["outcome"]) == ("controller.add", "refused"), asked
     refused = controllers.kvctl("playground", "up", "--metadata", "embedded", "--detach")
     assert refused.returncode != 0 and "--metadata etcd" in refused.stderr

@@ -307,7 +307,7 @@ def test_etcd_restored_from_an_older_snapshot(lost, tmp_path):
         into = lost.directory / NAMES[0] / "data"
         into.mkdir()
         nodes = ",".join(daemon["rpc"] for name, daemon in lost.daemons.items() if "node" in name)
-        done = run("kvctl", "restore", "--from", lost.backup, "--into", into, "--name", NAMES[0],
+        done = run("kvctl", "metadata", "restore", "--from", lost.backup, "--into", into, "--name", NAMES[0],
                    "--peers", f"{NAMES[0]}={lost.daemons[NAMES[0]]['rpc']}", "--nodes", nodes)
         assert done.returncode == 0, done.stdout + done.stderr
         # With its metadata embedded for a moment.

@@ -10,17 +10,17 @@ def test_why_and_story_report_types_and_fields(cluster):
     key = "k" * 70
     run("table", "create", "orders", "--partition", "range")
     run("split", "orders", "--at", key, "--to", "none", "--wait")
-    lower, upper = (shard["id"] for shard in cluster.json("shards", "orders")["shards"])
-    run("merge", lower, "--wait")
+    lower, upper = (shard["id"] for shard in cluster.json("shard", "list", "orders")["shards"])
+    run("shard", "merge", lower, "--wait")
     fields = {"shard": lower, "upper": upper, "key": key[:64] + "..."}
     started = {"type": "operationStarted", "fields": {}}
     expected = [[started, {"type": kind, "fields": fields}] for kind in ("shardSplit", "shardsMerged")]
 
-    entries = cluster.json("story", "table", "orders", "--kind", "operation")["entries"]
+    entries = cluster.json("cluster", "events", "table", "orders", "--kind", "operation")["entries"]
     assert [entry["events"] for entry in entries] == expected
     for entry, events in zip(entries, expected, strict=True):
-        assert [one["event"] for one in cluster.json("why", "op", entry["operation"])["decisions"]] == events
+        assert [one["event"] for one in cluster.json("cluster", "why", "op", entry["operation"])["decisions"]] == events
 
-    admitted = cluster.json("why", "node", "node-1", "--limit", 1000)["decisions"][0]["event"]
+    admitted = cluster.json("cluster", "why", "node", "node-1", "--limit", 1000)["decisions"][0]["event"]
     assert admitted["type"] == "nodeAdmitted"
     assert admitted["fields"].items() >= {"node": "node-1", "isNew": True}.items()

@@ -92,7 +92,7 @@ def test_a_controller_on_a_full_disk_names_it_and_goes_on_by_itself(patient_clus
     # Data is served, and written, without controllers.
     assert client.hget("t", "k") == b"before" and client.hset("t", "k", "after") == 0
     (directory / "ballast").unlink()
-    wait_for(lambda: cluster.kvctl("table", "create", "late", "--if-missing").returncode == 0,
+    wait_for(lambda: cluster.kvctl("table", "create", "late", "--if-not-exists").returncode == 0,
              what="a table")
     cluster.wait_until_healthy()
     assert cluster.pid(name) == pid and is_alive(pid)

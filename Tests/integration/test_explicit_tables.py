@@ -5,8 +5,6 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import redis
-from fake_cluster import FakeCluster
-from test_router import Router
 
 
 @pytest.fixture
@@ -61,16 +59,3 @@ def test_a_cursor_of_another_listing_stays_within_the_bounds(client):
     cursor, _ = client.execute_command("KV.LIST", "messages", "LIMIT", 1)
     _, page = client.execute_command("KV.LIST", "messages", "FROM", "bob/", "TO", "bob0", "CURSOR", cursor)
     assert page[::3] == ["bob/1"]
-
-
-def test_a_router_starts_with_a_settings_file_that_has_the_removed_setting(tmp_path, monkeypatch):
-    (tmp_path / "kvrouter.ini").write_text("[tables]\nimplicit = false\n")
-    monkeypatch.setenv("KVROUTER_CONFIG", str(tmp_path / "kvrouter.ini"))
-    fake = FakeCluster(level=2)
-    router = Router(fake, tmp_path / "router.log")
-    try:
-        assert router.redis().ping()
-    finally:
-        router.stop()
-        fake.close()
-    assert "tables.implicit was removed" in (tmp_path / "router.log").read_text()

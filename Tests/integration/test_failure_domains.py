@@ -16,7 +16,7 @@ def test_losing_zone_redundancy_is_reported_until_it_is_restored(tmp_path):
         # The spare is in the zone of node-1.
         assert "warning" not in cluster.json("replace", "node-1", "--dry-run")
         for verb in ("replace", "drain"):
-            assert "losing zone zone-1 would stop groups 1, 2" in cluster.json(verb, "node-2", "--dry-run")["warning"]
+            assert "losing zone zone-1 would stop groups 1, 2" in cluster.json("node", verb, "node-2", "--dry-run")["warning"]
         done = cluster.kvctl("replace", "node-2", "--wait")
         assert done.returncode == 0, done.stderr
 
@@ -26,14 +26,14 @@ def test_losing_zone_redundancy_is_reported_until_it_is_restored(tmp_path):
         assert finding["text"].startswith("zone zone-1 holds a majority of the replicas of groups 1, 2")
         assert finding["severity"] == "warning" and cluster.kvctl("doctor").returncode == 5
         assert finding["text"] in cluster.json("status")["notices"]
-        assert "losing zone zone-1 would stop group 1" in cluster.kvctl("why", "group", "1").stdout
+        assert "losing zone zone-1 would stop group 1" in cluster.kvctl("cluster", "why", "group", "1").stdout
         wait_for(lambda: metric(cluster, AT_RISK) == 2, what="the metric")
 
-        assert cluster.kvctl("drain", "node-2", "--end").returncode == 0
+        assert cluster.kvctl("node", "drain", "node-2", "--end").returncode == 0
 
         def is_restored():
             # Refused while one runs, or while node-2 still deletes its old replicas.
-            cluster.kvctl("rebalance")
+            cluster.kvctl("cluster", "rebalance")
             return metric(cluster, AT_RISK) == 0
         wait_for(is_restored, 60, "three zones")
         assert findings(cluster, "RK036") == []
@@ -68,7 +68,7 @@ def test_a_machine_with_two_nodes_can_fail(site):  # noqa: F811
 
     start_nodes("m3", 2)
     wait_for(lambda: findings(one, "RK036") == [], 60, "three hosts")
-    assert f"2 replicas of group 1 are on host {host}" in one.kvctl("why").stdout
+    assert f"2 replicas of group 1 are on host {host}" in one.kvctl("cluster", "why").stdout
     for name in ("m2-0", "m2-1"):
         one.stop("m2", name)
     wait_for(lambda: one.redis("HSET", "t", "k", "after") == "0", what="a write without m2")

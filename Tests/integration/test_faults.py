@@ -285,7 +285,7 @@ class Harm:
 
     def _leader(self):
         """Of a group that has names."""
-        shard = self.generator.choice(self.cluster.json("shards", "_keys")["shards"])
+        shard = self.generator.choice(self.cluster.json("shard", "list", "_keys")["shards"])
         return wait_for(lambda: next((group["leader"] for group in self.cluster.groups()
                                       if group["id"] == shard["group"]), None), what="a leader")
 
@@ -294,12 +294,12 @@ class Harm:
 
     def reshape(self):
         """Splits, moves or joins shards of the table of names, unless they are being moved already."""
-        shards = self.cluster.json("shards", "_keys")["shards"]
+        shards = self.cluster.json("shard", "list", "_keys")["shards"]
         shard = self.generator.choice(shards)
         cut = self.generator.choice("cdfgkmnpruw") + self.generator.choice(("", ":", "{"))
         others = [group["id"] for group in self.cluster.groups() if group["id"] != shard["group"]]
-        move = ("move", shard["id"], "--to", self.generator.choice(others))
-        words = self.generator.choice((("split", "_keys", "--at", cut), ("merge", shard["id"]), move, move))
+        move = ("shard", "move", shard["id"], "--to", self.generator.choice(others))
+        words = self.generator.choice((("split", "_keys", "--at", cut), ("shard", "merge", shard["id"]), move, move))
         print(*words, self.cluster.kvctl(*words, "--no-wait").returncode)
 
     def kill_a_leader(self):
@@ -317,7 +317,7 @@ class Harm:
         for group in self.cluster.groups():
             if group["leader"] == leader:
                 others = [one["node"] for one in group["replicas"] if one["node"] != leader]
-                self.cluster.kvctl("transfer", group["id"], self.generator.choice(others))
+                self.cluster.kvctl("group", "transfer-leader", group["id"], self.generator.choice(others))
 
 
 class NetworkHarm(Harm):

@@ -125,7 +125,7 @@ def test_kvctl_does_not_write_to_another_users_data(tmp_path):
         (into / "security").mkdir(parents=True)
         subprocess.run(["chown", "-R", str(USER), into, cluster.directory / "playground.lock"], check=True)
         before = listing(into), cluster.info
-        for result in (run("kvctl", "recover", "--nodes", node, "--into", into, "--name", "c", "--peers", f"c=127.0.0.1:{free_port()}"),
+        for result in (run("kvctl", "metadata", "recover", "--nodes", node, "--into", into, "--name", "c", "--peers", f"c=127.0.0.1:{free_port()}"),
                        cluster.kvctl("playground", "up", "--detach"), cluster.kvctl("playground", "start", "controller-1")):
             assert result.returncode == 7 and "chown" in result.stderr, result.stderr
         assert (listing(into), cluster.info) == before

@@ -34,13 +34,13 @@ def test_an_export_read_back_gives_the_same_records(cluster, tmp_path, file):
     client = cluster.redis()
     client.hset(source, mapping=RECORDS)
     client.hincrby(source, "counter", 41)
-    exported = cluster.kvctl("export", source, tmp_path / file)
+    exported = cluster.kvctl("table", "export", source, tmp_path / file)
     assert exported.returncode == 0, exported.stderr
     assert exported.stdout.startswith(f"{len(RECORDS) + 1} records, ")
     assert [path.name for path in tmp_path.iterdir()] == [file]
     # Records that are there are written over, others stay.
     client.hset(target, mapping={"plain": "old", "other": "stays"})
-    imported = cluster.kvctl("import", target, tmp_path / file)
+    imported = cluster.kvctl("table", "import", target, tmp_path / file)
     assert imported.returncode == 0, imported.stderr
     assert imported.stdout == f"{len(RECORDS) + 1} records written\n"
     assert client.hgetall(target) == RECORDS | {b"counter": b"41", b"other": b"stays"}
@@ -55,11 +55,11 @@ def test_deadlines_go_with_the_records_that_have_one(cluster, tmp_path):
     client.hset("expiring", mapping={"a": 1, "b": 2})
     moment = 4_000_000_000_123
     client.execute_command("HPEXPIREAT", "expiring", moment, "FIELDS", 1, "a")
-    plain = cluster.kvctl("export", "expiring", "--ignore-ttl")
+    plain = cluster.kvctl("table", "export", "expiring", "--ignore-ttl")
     assert plain.stdout == "key,value,end_of_export\na,1,\nb,2,yes\n" and not plain.stderr
-    whole = cluster.kvctl("export", "expiring", "--deadline", "until")
+    whole = cluster.kvctl("table", "export", "expiring", "--ttl", "until")
     assert whole.stdout == f"key,value,until,end_of_export\na,1,{moment},\nb,2,,yes\n" and not whole.stderr
-    result = cluster.kvctl("import", "expiring-too", "-", "--deadline", "until", input=whole.stdout)
+    result = cluster.kvctl("table", "import", "expiring-too", "-", "--ttl", "until", input=whole.stdout)
     assert result.returncode == 0, result.stderr
     assert client.execute_command("HPEXPIRETIME", "expiring-too", "FIELDS", 2, "a", "b") == [moment, -1]
 
@@ -68,7 +68,7 @@ def test_nothing_is_written_of_a_file_with_a_fault(cluster, tmp_path):
     create(cluster, "faultless")
     file = tmp_path / "prices.csv"
     file.write_text(rows(3_000) + "last,1,2\n")
-    result = cluster.kvctl("import", "faultless", file)
+    result = cluster.kvctl("table", "import", "faultless", file)
     assert result.returncode == 1 and not result.stdout
     assert f"{file}, line 3002, column 3: the row has 3 fields" in result.stderr
     assert cluster.redis().hlen("faultless") == 0
@@ -78,13 +78,13 @@ def test_a_dry_run_says_what_would_be_written(cluster, tmp_path):
     create(cluster, "dry")
     file = tmp_path / "prices.csv"
     file.write_bytes("Prices;2024\nKey;Value\na;1\nb;2\na;3\n;\n".encode("utf-16"))
-    result = cluster.kvctl("import", "dry", file, "--dry-run")
+    result = cluster.kvctl("table", "import", "dry", file, "--dry-run")
     assert result.returncode == 0, result.stderr
     assert result.stdout == "would write 3 of 3 records with 6 B in all\na\t1\nb\t2\na\t3\n"
     assert "rows skipped above the header: 1" in result.stderr
     assert "empty rows skipped: 1" in result.stderr
     assert "overwrite earlier records: 1, first in line 5" in result.stderr
-    answer = cluster.json("import", "dry", file, "--dry-run")
+    answer = cluster.json("table", "import", "dry", file, "--dry-run")
     assert answer["records"] == 3 and answer["first"] == ["a", "b", "a"] and len(answer["notes"]) == 3
     assert cluster.redis().hlen("dry") == 0
 
@@ -96,9 +96,9 @@ def test_what_is_no_table_is_not_exported(cluster, tmp_path):
     client.hset("files:hash", "a", 1)
     for name, message in [("files:string", "is a string, not a table"), ("files:hash", "is an inline hash, not a table"),
                           ("misspelt", "there is no table 'misspelt'")]:
-        result = cluster.kvctl("export", name, tmp_path / "none.csv")
+        result = cluster.kvctl("table", "export", name, tmp_path / "none.csv")
         assert result.returncode == 7 and message in result.stderr, result.stderr
-        assert cluster.kvctl("import", name, "-", input="key,value\na,1\n").returncode == 7
+        assert cluster.kvctl("table", "import", name, "-", input="key,value\na,1\n").returncode == 7
     assert not list(tmp_path.iterdir())
 
 
@@ -106,7 +106,7 @@ def test_an_import_that_broke_off_goes_on_where_it_was(cluster, tmp_path):
     create(cluster, "resumed")
     client = cluster.redis()
     note = tmp_path / "note"
-    words = ["import", "resumed", "-", "--note", str(note), "--dir", str(cluster.directory)]
+    words = ["table", "import", "resumed", "-", "--checkpoint", str(note), "--dir", str(cluster.directory)]
     process = subprocess.Popen([BINARIES / "kvctl", *words], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
                                stderr=subprocess.PIPE, text=True)
     process.stdin.write(rows(1_100))
@@ -135,7 +135,7 @@ def test_what_passes_by_itself_is_written_again_in_order(tmp_path):
                             for number in range(1_200)))
     faults = {b"505": b"-UNAVAILABLE the shard moves\r\n", b"506": b"-UNKNOWN no answer\r\n", b"900": HANG_UP}
     with FakeRouter(fault=lambda words: faults.pop(words[-1], None)) as router:
-        result = run("kvctl", "import", "t", file, "--request-timeout", "1s", *router.flags)
+        result = run("kvctl", "table", "import", "t", file, "--request-timeout", "1s", *router.flags)
         assert result.returncode == 0, result.stderr
         assert not faults and result.stdout == "1,200 records written\n"
         assert router.records == {b"k%d" % (number % 7): b"%d" % number for number in range(1_193, 1_200)}
@@ -146,11 +146,11 @@ def test_a_refusal_names_the_line_and_the_same_command_goes_on(tmp_path):
     file.write_text(rows(600))
     refused = [b"550"]
     with FakeRouter(fault=lambda words: b"-NOPERM not here\r\n" if words[-1:] == refused else None) as router:
-        result = run("kvctl", "import", "t", file, *router.flags)
+        result = run("kvctl", "table", "import", "t", file, *router.flags)
         assert result.returncode == 7 and not result.stdout
         assert "line 552: NOPERM not here\n512 records are written, up to the one in line 513" in result.stderr
         refused.clear()
-        result = run("kvctl", "import", "t", file, *router.flags)
+        result = run("kvctl", "table", "import", "t", file, *router.flags)
         assert result.returncode == 0 and result.stdout == "88 records written\n", result.stderr
         assert len(router.records) == 600
     assert [path.name for path in tmp_path.iterdir()] == ["many.csv"]
@@ -167,12 +167,12 @@ def test_an_export_that_broke_off_can_be_continued(tmp_path, suffix):
         return faults.pop() if words[0] == b"KV.LIST" and b"k039" in words and faults else None
 
     with FakeRouter(records, fault, page=10) as router:
-        broken = run("kvctl", "export", "t", file, *router.flags)
+        broken = run("kvctl", "table", "export", "t", file, *router.flags)
         assert broken.returncode == 1 and not file.exists(), broken.stderr
         assert "40 records are written; use --continue to resume" in broken.stderr
         # What this one says about the file is not what the other one said.
-        assert run("kvctl", "export", "t", file, "--continue", "--from", "a", *router.flags).returncode == 7
-        result = run("kvctl", "export", "t", file, "--continue", *router.flags)
+        assert run("kvctl", "table", "export", "t", file, "--continue", "--from", "a", *router.flags).returncode == 7
+        result = run("kvctl", "table", "export", "t", file, "--continue", *router.flags)
     assert result.returncode == 0, result.stderr
     assert result.stdout.startswith("95 records, ")
     content = gzip.decompress(file.read_bytes()) if suffix else file.read_bytes()
@@ -185,8 +185,8 @@ def test_a_file_is_replaced_when_the_new_one_is_whole(tmp_path):
     file.write_text("mine")
     file.chmod(0o644)
     with FakeRouter({b"a": b"\xff"}) as router:
-        assert run("kvctl", "export", "t", file, *router.flags).returncode == 7
-        words = ["export", "t", file, "--replace", *router.flags]
+        assert run("kvctl", "table", "export", "t", file, *router.flags).returncode == 7
+        words = ["table", "export", "t", file, "--replace", *router.flags]
         result = run("kvctl", *words, "--value-as", "text")
         assert result.returncode == 7 and "'a' cannot be written as text" in result.stderr
         assert file.read_text() == "mine" and [path.name for path in tmp_path.iterdir()] == ["all.csv"]

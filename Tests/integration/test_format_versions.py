@@ -9,7 +9,7 @@ from base64 import b64decode, b64encode
 
 import pytest
 from conftest import BINARIES, free_port_base, run, wait_for
-from fake_cluster import CLUSTER, HELLO, HIGHEST, blob, crc32c, frame, hello
+from fake_cluster import CLUSTER, HELLO, HIGHEST, LOWEST, blob, crc32c, frame, hello
 from fake_controller import FakeController
 from test_controllers import NAMES, Controllers
 from test_etcd import ETCD, Etcd
@@ -49,7 +49,7 @@ class Controller:
         self.stream = self.connection.makefile("rb")
         levels, kind, _ = self.read()
         assert kind == HELLO
-        self.connection.sendall(frame(HELLO, hello(3, 0, "controller-1"), levels=(1, HIGHEST)))
+        self.connection.sendall(frame(HELLO, hello(3, 0, "controller-1")))
         self.connection.sendall(frame(
             STANDING, b"\1" + blob("controller-1") + blob(self.address)
             + struct.pack("<QBQ", 5, self.level, 0)))
@@ -69,7 +69,7 @@ class Controller:
 
 def test_a_node_marks_its_disks_before_a_level_counts(tmp_path):
     directories = [tmp_path / "a", tmp_path / "b"]
-    controller = Controller(level=1)
+    controller = Controller(level=LOWEST)
     arguments = ["--name=n", f"--data={directories[0]},{directories[1]}",
                  f"--listen-rpc=127.0.0.1:{free_port_base()}", f"--controllers={controller.address}"]
 
@@ -83,24 +83,24 @@ def test_a_node_marks_its_disks_before_a_level_counts(tmp_path):
 
     node = start()
     try:
-        assert controller.take_in() == (1, HIGHEST)
+        assert controller.take_in() == (LOWEST, HIGHEST)
         wait_for(lambda: (directories[1] / "identity").exists(), what="an identity")
-        # What the first release wrote, byte for byte.
-        assert (directories[1] / "identity").read_text() == (
-            f"format 1\nnode 1\ncluster {CLUSTER:016x}\ndisk 1\ndisks 2\n")
+        assert identity(directories[1]).items() >= {
+            "format": "2", "node": "1", "cluster": f"{CLUSTER:016x}", "disk": "1", "disks": "2", "level": str(LOWEST),
+            "in-force": str(LOWEST)}.items()
         controller.hang_up()
-        controller.level = 2
+        controller.level = HIGHEST
         controller.take_in()
-        wait_for(lambda: all(identity(directory)["format"] == "2" for directory in directories),
+        wait_for(lambda: all(identity(directory)["in-force"] == str(HIGHEST) for directory in directories),
                  what="the marks")
-        assert [identity(directory)["level"] for directory in directories] == ["2", "2"]
+        assert [identity(directory)["level"] for directory in directories] == [str(HIGHEST)] * 2
         stop(node)
         # It needs no controller to know.
-        controller.level = 1
+        controller.level = LOWEST
         node = start()
-        assert controller.take_in() == (2, HIGHEST)
+        assert controller.take_in() == (HIGHEST, HIGHEST)
         time.sleep(0.5)
-        assert identity(directories[0])["level"] == "2", "the level fell"
+        assert identity(directories[0])["level"] == str(HIGHEST), "the level fell"
         stop(node)
     finally:
         node.kill()
@@ -113,7 +113,8 @@ def test_a_node_leaves_data_of_a_newer_program_alone(tmp_path, newer):
     directories = [tmp_path / "a", tmp_path / "b"]
     for number, directory in enumerate(directories):
         directory.mkdir()
-        mark = "format 2\nlevel 9\nversion 0.9.0\nin-force 9\n" if number == newer else "format 1\n"
+        level, version = (9, "0.9.0") if number == newer else (LOWEST, "0.5.0")
+        mark = f"format 2\nlevel {level}\nversion {version}\nin-force {level}\n"
         (directory / "identity").write_text(
             f"{mark}node 1\ncluster {CLUSTER:016x}\ndisk {number}\ndisks 2\n")
     before = files(tmp_path)
@@ -151,7 +152,7 @@ def segment(version):
     return head.ljust(512, b"\0")
 
 
-COPY = {"quorum/identity": sealed(b"RKQRUM01", struct.pack("<QI", CLUSTER, 1) + blob("c"))}
+COPY = {"quorum/identity": sealed(b"RKQRUM02", struct.pack("<QI", CLUSTER, 1) + blob("c") + blob(bytes([LOWEST]) + blob("0.5.0")))}
 
 
 @pytest.mark.parametrize(("program", "others", "name", "content", "versions"), [
@@ -223,13 +224,13 @@ def test_a_controller_looks_into_etcd_before_it_makes_a_directory(tmp_path):
 
 def scripted(phase, summary, up=True):
     """An answer of `upgrade.status` with one node, which is in nobody's way."""
-    node = {"name": "node-1", "kind": "node", "version": "0.2.0", "lowest": 1, "highest": 2, "up": up,
+    node = {"name": "node-1", "kind": "node", "version": "0.6.0", "lowest": LOWEST, "highest": HIGHEST, "up": up,
             "acting": False, "obstacle": None}
-    return {"summary": summary, "level": 1, "next": 2, "phase": phase, "risesAt": None, "daemons": [node]}
+    return {"summary": summary, "level": LOWEST, "next": HIGHEST, "phase": phase, "risesAt": None, "daemons": [node]}
 
 
 def test_a_daemon_that_is_down_is_not_called_ready():
-    with FakeController(upgrade_status=scripted("done", "level 2 is in force", up=False)) as fake:
+    with FakeController(upgrade_status=scripted("done", f"level {HIGHEST} is in force", up=False)) as fake:
         assert run("kvctl", "upgrade", "status", *fake.flags).stdout.splitlines()[2].split()[-1] == "down"
 
 
@@ -252,7 +253,7 @@ class Risen(Controllers):
         return self.json("upgrade", "status")["phase"]
 
     def node_marks(self):
-        return {identity(self.directory / name / "data").get("level", "1")
+        return {identity(self.directory / name / "data")["level"]
                 for name in self.daemons if name.startswith("node")}
 
     def controller_marks(self):
@@ -283,29 +284,29 @@ def test_a_new_cluster_comes_to_the_highest_level_by_itself(cluster):
 
 
 @pytest.mark.extended_cases("etcd")
-def test_an_upgrade_is_held_finished_and_stays(cluster, first_release):
-    cluster.up_after(first_release)
+def test_an_upgrade_is_held_finished_and_stays(cluster, latest_release):
+    cluster.up_after(latest_release)
     cluster.wait_for_members(*NAMES)
     wait_for(lambda: cluster.phase() == "waiting", what="that all daemons are known")
     code, said = cluster.upgrade("status")
-    assert code == 0 and "version 2 will be finalized in 24 h" in said and "ready" in said, said
-    assert "upgrade: cluster format version 1;" in cluster.kvctl("status").stdout
+    assert code == 0 and f"version {HIGHEST} will be finalized in 24 h" in said and "ready" in said, said
+    assert f"upgrade: cluster format version {LOWEST};" in cluster.kvctl("status").stdout
     code, said = cluster.upgrade("hold")
     assert code == 0 and cluster.phase() == "held", said
-    code, said = cluster.upgrade("finish", "--yes")
+    code, said = cluster.upgrade("finalize", "--yes")
     assert code == EXIT_REFUSED and "kvctl upgrade hold --end" in said, said
     assert cluster.upgrade("hold", "--end")[0] == 0
-    code, said = cluster.upgrade("finish")
+    code, said = cluster.upgrade("finalize")
     assert code == EXIT_REFUSED and "no daemon can roll back" in said and "--yes" in said, said
     cluster.kill("node-3")
     wait_for(lambda: "down" in str(cluster.json("upgrade", "status")), what="the end of node-3")
-    code, said = cluster.upgrade("finish", "--yes")
+    code, said = cluster.upgrade("finalize", "--yes")
     assert code == EXIT_REFUSED and "node-3 (down: start it, or kvctl replace node-3)" in said, said
-    assert cluster.node_marks() == {"1"}
+    assert cluster.node_marks() == {str(LOWEST)}
     cluster.start("node-3")
     cluster.wait_until_healthy()
 
-    code, said = cluster.upgrade("finish", "--yes")
+    code, said = cluster.upgrade("finalize", "--yes")
     assert code == 0 and f"cluster format version {HIGHEST} " in said, said
     assert cluster.node_marks() == {str(HIGHEST)}
     if cluster.is_embedded:
@@ -313,12 +314,12 @@ def test_an_upgrade_is_held_finished_and_stays(cluster, first_release):
     for name in NAMES:
         wait_for(lambda name=name: value(cluster.daemons[name], "kv_cluster_level") == HIGHEST,
                  what="the level at every controller")
-    assert cluster.upgrade("finish", "--yes")[0] == 0, "it is done already"
+    assert cluster.upgrade("finalize", "--yes")[0] == 0, "it is done already"
 
-    # A daemon of the first release is refused by name.
+    # A daemon of the latest release is refused by name.
     host, port = cluster.daemons[cluster.wait_for_acting()]["rpc"].split(":")
     with socket.create_connection((host, int(port)), timeout=10) as connection:
-        connection.sendall(frame(HELLO, hello(1, 0, "old-node", cluster=0)))
+        connection.sendall(frame(HELLO, hello(1, 0, "old-node", cluster=0), levels=(1, LOWEST)))
         stream = connection.makefile("rb")
         count, _, kind, _, _ = struct.unpack("<IIBBH", stream.read(12))
         said = stream.read(count)
@@ -372,7 +373,7 @@ def test_the_level_moves_with_the_metadata_and_survives_their_loss(cluster, tmp_
     cluster.kill(*NAMES)
     for name in NAMES:
         (cluster.directory / name / "data").rename(cluster.directory / name / "lost")
-    result = cluster.kvctl("recover", timeout=150)
+    result = cluster.kvctl("metadata", "recover", timeout=150)
     assert result.returncode == 0, result.stdout + result.stderr
     assert cluster.kvctl("playground", "up", "--detach").returncode == 0
     cluster.wait_until_healthy(60)

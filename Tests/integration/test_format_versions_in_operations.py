@@ -1,7 +1,6 @@
 """Without a fault, no operation costs a write or a read, at any consistency level and on any kind of table."""
 
 import os
-import time
 
 import pytest
 import redis
@@ -20,7 +19,7 @@ def cluster(tmp_path):
 
 
 def first_shard(cluster, table):
-    return cluster.json("shards", table)["shards"][0]["id"]
+    return cluster.json("shard", "list", table)["shards"][0]["id"]
 
 
 @pytest.mark.real_syncs
@@ -31,15 +30,15 @@ def test_every_level_and_table_kind_through_every_operation(cluster):
             place = ["--at", "500"]
             if "HASH" in kind.options:
                 # It starts with one shard per virtual range.
-                do(cluster, "merge", first_shard(cluster, table), "--wait")
+                do(cluster, "shard", "merge", first_shard(cluster, table), "--wait")
                 place = ["--shard", first_shard(cluster, table)]
             for _ in range(3):
                 do(cluster, "split", table, *place, "--to", "none", "--wait")
-                do(cluster, "merge", first_shard(cluster, table), "--wait")
-            do(cluster, "move", first_shard(cluster, table), "--wait")
+                do(cluster, "shard", "merge", first_shard(cluster, table), "--wait")
+            do(cluster, "shard", "move", first_shard(cluster, table), "--wait")
         group = cluster.group_of("mixed-lsm")
         follower = next(one["node"] for one in group["replicas"] if one["node"] != group["leader"])
-        do(cluster, "transfer", group["id"], follower, "--wait")
+        do(cluster, "group", "transfer-leader", group["id"], follower, "--wait")
         do(cluster, "replace", "node-1", "--wait")
     assert not clients.errors
     clients.check()
@@ -52,7 +51,7 @@ def test_splits_and_merges_lose_no_write_that_the_leader_acknowledged_alone(clus
         shard = first_shard(cluster, "events")
         for _ in range(25):
             do(cluster, "split", "events", "--at", "500", "--to", "none", "--wait")
-            do(cluster, "merge", shard, "--wait")
+            do(cluster, "shard", "merge", shard, "--wait")
     assert not clients.errors and any(write.by_leader_alone for write in clients.writes)
     clients.check()
 
@@ -65,20 +64,6 @@ def test_the_leader_answers_stale_reads_of_keys_that_are_not_copied_yet(cluster)
     for _ in range(3):
         assert client.execute_command("KV.GET", "big", "z", "STALE", "1h")[::2] == [b"last", 0]
         assert client.execute_command("KV.GET", "big", "y", "STALE", "1h") == [None, None, 0]
-
-
-def test_stale_reads_find_the_fields_of_a_hash_that_has_just_become_a_table(cluster):
-    client, names = cluster.redis(), [f"hash:{number}" for number in range(20)]
-    # Where `_keys` is split, a large hash cannot get pages, and becomes a table with a write a second later.
-    client.set("plain", 1)
-    do(cluster, "split", "_keys", "--at", "m", "--to", "none", "--wait")
-    for name in names:
-        client.hset(name, mapping={"old": 1, "large": bytes(40_000)})
-    time.sleep(1.1)
-    for name in names:
-        client.hset(name, "new", 2)
-        wait_for(lambda name=name: name.encode() in client.execute_command("KV.TABLES"), what="the conversion")
-        assert [client.execute_command("KV.GET", name, "old", "STALE", "1s")[0] for _ in range(6)] == [b"1"] * 6
 
 
 def test_renamenx_does_not_see_two_keys_that_never_exist_together(cluster):

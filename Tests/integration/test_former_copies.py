@@ -24,14 +24,14 @@ def move(cluster, shard):
     groups = {group["id"]: group for group in cluster.groups()}
     engine = groups.pop(shard["group"])["engine"]
     target = next(group["id"] for group in groups.values() if group["engine"] == engine)
-    do(cluster, "move", shard["id"], "--to", target, "--wait")
+    do(cluster, "shard", "move", shard["id"], "--to", target, "--wait")
     return cluster.json("ops", "list")["operations"][-1]["id"], target
 
 
 def wait_until_gone(cluster, operation):
     wait_for(lambda: shown(cluster, operation).get("formerCopy") is None, 60,
              f"the end of the copy that operation {operation} left")
-    why = do(cluster, "why", "op", operation)
+    why = do(cluster, "cluster", "why", "op", operation)
     assert "is deleted: 3 replicas of group" in why, why
 
 
@@ -129,7 +129,7 @@ def begin_move(cluster):
     source = cluster.group_of("table")
     target = next(group["id"] for group in cluster.groups()
                   if group["id"] != source["id"] and group["engine"] == source["engine"])
-    result = cluster.kvctl("move", shard["id"], "--to", target, "--no-wait", "-o", "json")
+    result = cluster.kvctl("shard", "move", shard["id"], "--to", target, "--no-wait", "-o", "json")
     assert result.returncode == 0, result.stderr
     return json.loads(result.stdout)["id"], target
 
@@ -187,7 +187,7 @@ def test_a_replica_that_differs_keeps_the_former_copy(tree_cluster):
     assert found["advice"].index("kvctl group transfer-leader") < found["advice"].index("kvctl replace")
     left = shown(cluster, operation)["formerCopy"]
     assert left["group"] == shard["group"] and node in left["note"], left
-    assert "keeps its former copy of shard" in do(cluster, "why", "op", operation)
+    assert "keeps its former copy of shard" in do(cluster, "cluster", "why", "op", operation)
     assert cluster.redis().hget("table", "a000000") == MARKED
 
 
@@ -211,6 +211,6 @@ def test_a_replica_that_applies_two_stays_at_once_has_all_records(fresh_cluster)
                 if replica["node"] != group["leader"])
     do(cluster, "replace", "--group", group["id"], "--replica", heir, "--with", "node-4", "--wait")
     heir = "node-4"
-    do(cluster, "transfer", group["id"], heir, "--wait")
+    do(cluster, "group", "transfer-leader", group["id"], heir, "--wait")
     assert cluster.group_of("table")["leader"] == heir
     assert cluster.redis().hgetall("table") == records

@@ -36,7 +36,7 @@ MOST = 0xFFFF_FFFF_FFFF_FFFF
 
 def hello(role, node=0, expects=0):
     return wire.frame(wire.HELLO, struct.pack("<BQII", role, 0, node, expects)
-                      + wire.blob("fuzz") + wire.sequence([]), levels=(1, wire.HIGHEST))
+                      + wire.blob("fuzz") + wire.sequence([]))
 
 
 def operation(group, shard, code, flags=0, key=b"k", value=b"v", epoch=1):
@@ -273,7 +273,7 @@ class Target:
         client = cluster.redis()
         client.execute_command("KV.CREATE", "t")
         client.hset("t", "k", "v")
-        self.shard = cluster.json("shards", "t")["shards"][0]
+        self.shard = cluster.json("shard", "list", "t")["shards"][0]
         self.group = cluster.group_of("t")
 
     def address(self, name):
@@ -337,7 +337,7 @@ def test_mutated_programs_and_subscriptions_at_a_node(target):
     target.cluster.wait_until_risen()
     client = target.cluster.redis()
     client.sadd("s:1", *range(1_000))
-    shard = target.cluster.json("shards", "_keys")["shards"][0]
+    shard = target.cluster.json("shard", "list", "_keys")["shards"][0]
     group = target.cluster.group_of("_keys")
     bodies = list(program_and_hub_bodies(group["id"], group["term"], shard["id"], shard["epoch"]))
     throw(random.Random(SEED), target, target.address(group["leader"]), [hello(ROUTER)], bodies)
@@ -353,7 +353,7 @@ def test_messages_of_a_peer_with_extreme_numbers(target):
     name = next(replica["node"] for replica in target.group["replicas"]
                 if replica["node"] != target.group["leader"])
     ids = {replica["node"]: replica["replica"] for replica in target.group["replicas"]}
-    nodes = {node["name"]: node["id"] for node in target.cluster.json("nodes")["nodes"]}
+    nodes = {node["name"]: node["id"] for node in target.cluster.json("node", "list")["nodes"]}
     leader = target.group["leader"]
     for term in (MOST, MOST - 1, 1 << 63, 1 << 62):
         for number in (MOST, MOST - 1, 1 << 63, 1 << 32, 0):
@@ -369,14 +369,14 @@ def test_messages_of_a_peer_with_extreme_numbers(target):
                 peer.send_last(hello(NODE, nodes[leader]) + wire.frame(SNAPSHOT_CHUNK, chunk))
             target.check(f"snapshot at {index}")
     target.check_service()
-    disks = {node["name"]: node["disks"] for node in target.cluster.json("nodes")["nodes"]}
+    disks = {node["name"]: node["disks"] for node in target.cluster.json("node", "list")["nodes"]}
     assert all(disk["state"] == "healthy" for disk in disks[name]), disks[name]
 
 
 def test_a_node_speaks_for_its_own_replicas(target):
     """A third node says what the leader would, in a term far ahead: nobody follows."""
     ids = {replica["node"]: replica["replica"] for replica in target.group["replicas"]}
-    nodes = {node["name"]: node["id"] for node in target.cluster.json("nodes")["nodes"]}
+    nodes = {node["name"]: node["id"] for node in target.cluster.json("node", "list")["nodes"]}
     leader = target.group["leader"]
     follower, third = (name for name in ids if name != leader)
     term = target.group["term"] + 100_000

@@ -21,15 +21,14 @@ def test_a_metric_row_has_the_labels_and_the_mark_of_its_series():
         "`kvcontroller_x`", "gauge", "`node`; `state`=up,down", r"**acting**: Some x\_y."]
 
 
-def test_every_command_has_one_row_with_all_its_current_flags():
+def test_every_command_has_one_row_with_all_its_flags():
     rows = [line.split(" | ") for line in (REPOSITORY / "docs/reference/commands.md").read_text().splitlines()
             if line.startswith("| `")]
     commands = json.loads(run("kvctl", "help", "-o", "json").stdout)["commands"]
     assert len(commands) > 50
-    for command in (command for command in commands if command["replacedBy"] is None):
+    for command in commands:
         # Only arguments may follow the name, so that `certs` does not match the row of `certs rotate`.
         found = [row for row in rows if re.search(rf"`{command['name']}(`| (?![a-z-]+[ `]))", row[0])]
         assert len(found) == 1, command["name"]
-        current = [flag["name"] for flag in command["flags"] if flag["replacedBy"] is None]
+        current = [flag["name"] for flag in command["flags"]]
         assert re.findall(r"--([\w-]+)", found[0][2]) == current, command["name"]
-        assert {flag["replacedBy"] for flag in command["flags"]} <= {None, *current}, command["name"]

@@ -21,12 +21,12 @@ def spared(tmp_path):
         cluster.redis().hset("t", "key", "value")
         yield cluster
     finally:
-        print(cluster.kvctl("why").stdout)
+        print(cluster.kvctl("cluster", "why").stdout)
         cluster.kvctl("playground", "down")
 
 
 def node(cluster, name):
-    return next(entry for entry in cluster.json("nodes")["nodes"] if entry["name"] == name)
+    return next(entry for entry in cluster.json("node", "list")["nodes"] if entry["name"] == name)
 
 
 def restart(cluster, name, signal_number):
@@ -60,7 +60,7 @@ def test_no_node_is_blamed_when_all_stall(spared):
     with throttled(spared, "node-1", "node-2", "node-3"):
         time.sleep(8)
     time.sleep(3)
-    assert "is stalled" not in spared.kvctl("why").stdout
+    assert "is stalled" not in spared.kvctl("cluster", "why").stdout
 
 
 @pytest.mark.extended
@@ -68,14 +68,14 @@ def test_a_node_that_is_merely_busy_is_not_blamed(spared):
     result = run("kvbench", "--port", spared.resp_port, "--table", "t", "--records", 1000, "--connections", 64,
                  "--workload", "put", "--duration", "8s")
     assert result.returncode == 0, result.stderr
-    assert "its peers" not in spared.kvctl("why").stdout
+    assert "its peers" not in spared.kvctl("cluster", "why").stdout
 
 
 @pytest.mark.extended
 def test_clean_restarts_do_not_count(spared):
     for _ in range(3):
         restart(spared, "node-1", signal.SIGTERM)
-    assert "crash" not in spared.kvctl("why").stdout
+    assert "crash" not in spared.kvctl("cluster", "why").stdout
     refused = spared.kvctl("node", "probation", "node-1", "--end")
     assert refused.returncode != 0 and "node-1 is not on probation" in refused.stderr
 
@@ -86,8 +86,8 @@ def test_a_node_in_a_crash_loop_gets_probation_and_is_replaced(spared):
     name = spared.group_of("t")["leader"]
     crash_until(spared, name, lambda: node(spared, name).get("probationUntil"))
     assert f"RK035 notice: {name} is on probation" in spared.kvctl("doctor").stdout
-    assert "(probation until " in spared.kvctl("nodes").stdout
-    plan = spared.kvctl("transfer", spared.group_of("t")["id"], name, "--dry-run")
+    assert "(probation until " in spared.kvctl("node", "list").stdout
+    plan = spared.kvctl("group", "transfer-leader", spared.group_of("t")["id"], name, "--dry-run")
     assert f"{name} is on probation" in plan.stdout + plan.stderr
 
     def metrics():
@@ -95,7 +95,7 @@ def test_a_node_in_a_crash_loop_gets_probation_and_is_replaced(spared):
             return page.read().decode()
     wait_for(lambda: f'kvcontroller_node_probation{{node="{name}"}} 1' in metrics(), what="the metric")
 
-    crash_until(spared, name, lambda: f"{name} keeps failing" in spared.kvctl("why").stdout)
+    crash_until(spared, name, lambda: f"{name} keeps failing" in spared.kvctl("cluster", "why").stdout)
     wait_for(lambda: node(spared, name)["replicas"] == 0, 60, "the replacement")
     assert f"RK035 warning: {name} is on probation" in spared.kvctl("doctor").stdout
     assert spared.redis().hexists("t", "key")

@@ -55,14 +55,14 @@ def test_split_move_and_merge_copy_only_on_request(fresh_cluster):
         traffic.go_on()
         assert finish(cluster, "ops", "reverse", split["id"])[1] == "handover"
         traffic.go_on()
-        copy, method = finish(cluster, "move", split["work"]["upper"], "--copy")
+        copy, method = finish(cluster, "shard", "move", split["work"]["upper"], "--copy")
         assert method == "copy" and copy["formerCopy"]
         traffic.go_on()
-        assert finish(cluster, "merge", split["work"]["shard"])[1] == "handover"
+        assert finish(cluster, "shard", "merge", split["work"]["shard"])[1] == "handover"
         traffic.go_on()
 
         [keys] = shards(cluster, "_db1")
-        assert finish(cluster, "move", keys["id"])[1] == "handover"
+        assert finish(cluster, "shard", "move", keys["id"])[1] == "handover"
         assert shards(cluster, "_db1")[0]["group"] != keys["group"]
     traffic.check()
     traffic.assert_no_errors()

@@ -32,7 +32,7 @@ def metrics(controller):
 def test_the_first_finding_names_the_cause(fresh_cluster):
     cluster = fresh_cluster
     assert cluster.kvctl("table", "create", "orders").returncode == 0
-    group = str(cluster.json("shards", "orders")["shards"][0]["group"])
+    group = str(cluster.json("shard", "list", "orders")["shards"][0]["group"])
     cluster.kill("node-1")
     first, *rest = report(cluster, "degraded", "RK020")["findings"]
     assert names(first, "node") == {"node-1"}
@@ -46,7 +46,7 @@ def test_the_first_finding_names_the_cause(fresh_cluster):
     assert "quorum" in doctor["summary"] and first["since"] < doctor["since"] <= time.time() * 1000
     assert [one["since"] for one in doctor["findings"] if (one["code"], one["subjects"]) == ("RK020", first["subjects"])] == [first["since"]]
     for command in ("status", "health"):
-        assert cluster.json(command).items() >= {"health": "unavailable", "summary": doctor["summary"]}.items()
+        assert cluster.json("cluster", command).items() >= {"health": "unavailable", "summary": doctor["summary"]}.items()
     lines = metrics(cluster.info["controllers"][0])
     assert {'kvcontroller_health{state="unavailable"} 1', 'kvcontroller_health{state="healthy"} 0',
             'kvcontroller_findings{code="RK020",severity="warning"} 2'} <= set(lines)
@@ -65,7 +65,7 @@ def test_a_risk_changes_the_state_and_no_exit_code(fresh_cluster):
     [finding] = [one for one in report(cluster, "at_risk")["findings"] if one["code"] == "RK037"]
     assert names(finding, "table") == {"cache"}
     for command in ("status", "doctor", "health"):
-        result = cluster.kvctl(command)
+        result = cluster.kvctl("cluster", command)
         assert result.returncode == 0 and result.stdout.startswith("at risk: "), result
     assert cluster.kvctl("table", "drop", "cache", "--yes").returncode == 0
     wait_for(lambda: "RK037" not in cluster.kvctl("doctor").stdout, what="the end of the finding")
@@ -76,7 +76,7 @@ def test_a_hanging_or_dead_controller_is_a_finding(fresh_cluster):
     name = cluster.info["controllers"][0]["name"]
     for fail, code in ((cluster.pause, TIMEOUT), (cluster.kill, UNREACHABLE)):
         fail(name)
-        doctor, health, status = (cluster.kvctl(command, "-o", "json", "--request-timeout", "1s", timeout=15) for command in ("doctor", "health", "status"))
+        doctor, health, status = (cluster.kvctl("cluster", command, "-o", "json", "--request-timeout", "1s", timeout=15) for command in ("doctor", "health", "status"))
         assert (doctor.returncode, health.returncode, status.returncode) == (code, code, UNHEALTHY)
         assert [json.loads(one.stdout)["health"] for one in (doctor, health, status)] == ["unknown"] * 3
         [finding] = json.loads(doctor.stdout)["findings"]
@@ -103,7 +103,7 @@ def test_events_are_linked_by_subject_and_not_by_text(fresh_cluster):
     assert cluster.kvctl("table", "create", "heartbeat").returncode == 0
 
     def logged(*subject, kind="finding"):
-        return cluster.json("events", *subject, "--kind", kind)["entries"]
+        return cluster.json("cluster", "events", *subject, "--kind", kind)["entries"]
 
     def codes(*subject):
         return sorted(entry["events"][0]["fields"]["code"] for entry in logged(*subject))
@@ -111,7 +111,7 @@ def test_events_are_linked_by_subject_and_not_by_text(fresh_cluster):
     cluster.kill("node-1")
     wait_for(lambda: codes("node", "node-1") == ["RK011", "RK011", "RK020"], 40, "the logged findings")
     assert codes("table", "heartbeat") == ["RK011"] and codes("node", "node-2") == []
-    assert cluster.json("runbook", "RK011", "table", "heartbeat")["names"]["node"] == "node-1"
+    assert cluster.json("debug", "runbook", "RK011", "table", "heartbeat")["names"]["node"] == "node-1"
 
     controller = cluster.info["controllers"][0]["name"]
     cluster.kill(controller)

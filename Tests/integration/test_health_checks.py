@@ -43,7 +43,7 @@ def cleared(cluster, code):
 def assert_only_announced(cluster):
     def check():
         assert cluster.json("status")["health"] == "at_risk"
-        assert [cluster.kvctl(command).returncode for command in ("doctor", "status", "health")] == [0, 0, 0]
+        assert [cluster.kvctl("cluster", command).returncode for command in ("doctor", "status", "health")] == [0, 0, 0]
     poll(check, 30, "at_risk with exit code 0")
 
 
@@ -170,7 +170,7 @@ def test_latency_without_a_faulty_node_survives_a_controller_failover(tmp_path):
             cluster.wait_until_healthy()
             with repeating(delay_syncs, every=0):
                 assert reported(cluster, "RK091", 25, first=True, router={"router-1"})["health"] == "degraded"
-                succeed(cluster, "wait")
+                succeed(cluster, "cluster", "wait")
             cleared(cluster, "RK091")
 
 
@@ -194,8 +194,8 @@ def test_a_move_without_a_quorum_is_stuck_unless_paused(tmp_path):
         for start in range(0, 8_000, 1_000):
             cluster.redis().hset("t", mapping={f"{key:04}": os.urandom(1_000) for key in range(start, start + 1_000)})
         succeed(cluster, "config", "set", "health.stuck.after", "8s")
-        [shard] = cluster.json("shards", "t")["shards"]
-        succeed(cluster, "move", shard["id"], "--no-wait")
+        [shard] = cluster.json("shard", "list", "t")["shards"]
+        succeed(cluster, "shard", "move", shard["id"], "--no-wait")
         time.sleep(12)
         [move] = cluster.json("ops", "list", "--open")["operations"]
         assert move["step"] == "copying" and not findings(cluster, "RK045")

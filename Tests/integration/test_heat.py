@@ -35,7 +35,7 @@ def answer(**changes):
 
 def drawn(result, *words):
     with FakeController(heat=result) as fake:
-        done = run("kvctl", "heat", *words, *fake.flags, env={"TZ": "UTC"})
+        done = run("kvctl", "load", "heat", *words, *fake.flags, env={"TZ": "UTC"})
     assert done.returncode == 0, done.stderr
     return [line.rstrip() for line in done.stdout.splitlines()], fake.asked
 
@@ -92,13 +92,6 @@ def test_what_a_picture_is_confined_to_is_said():
     assert "up to 3 in a column" in lines[-2] and lines[-1] == "Only those of cart."
 
 
-@pytest.mark.parametrize("flag", ["--node", "--client"])
-def test_a_picture_of_everything_does_not_pass_for_that_of_one(flag):
-    with FakeController(heat=answer()) as older:
-        done = run("kvctl", "heat", flag, "one", *older.flags)
-    assert done.returncode == 7 and f"does not support {flag}" in done.stderr
-
-
 #: Longer than routers tell.
 REPORT = "report" * 40
 
@@ -145,7 +138,7 @@ def test_the_history_outlives_the_acting_controller(tmp_path):
         assert len(cluster.redis(client_name="lister").hgetall("spread")) == 400
 
         def rows(measure, *words):
-            shown = cluster.json("heat", "orders", "--by", measure, *words)["rows"]
+            shown = cluster.json("load", "heat", "orders", "--by", measure, *words)["rows"]
             return {row["start"]: sum(row["amounts"]) for row in shown}
 
         # Nodes tell every ten seconds, the controller keeps it every fifteen.
@@ -153,7 +146,7 @@ def test_the_history_outlives_the_acting_controller(tmp_path):
         assert rows("bytes")["m"] > 100 * 100 and rows("time")[""] >= 300
 
         def by_node():
-            return {node["name"]: rows("writes", "--node", node["name"]) for node in cluster.json("nodes")["nodes"]}
+            return {node["name"]: rows("writes", "--node", node["name"]) for node in cluster.json("node", "list")["nodes"]}
 
         served = by_node()
         assert [sum(one.get(start, 0) for one in served.values()) for start in ("", "m")] == [300, 100]
@@ -163,21 +156,21 @@ def test_the_history_outlives_the_acting_controller(tmp_path):
         wait_for(lambda: rows("reads", "--client", REPORT) == {"m": 7}, what="only the reads of another one")
         assert rows("bytes", "--client", REPORT)["m"] == 7 * 102
         assert rows("requests", "--client", "default") == {"": 1}, "one without a name goes by its user"
-        listed = wait_for(lambda: cluster.json("heat", "--by", "bytes", "--client", "lister")["rows"], what="a list")
+        listed = wait_for(lambda: cluster.json("load", "heat", "--by", "bytes", "--client", "lister")["rows"], what="a list")
         amounts = [sum(row["amounts"]) for row in listed]
         assert sum(amounts) > 400 * 100 and max(amounts) < sum(amounts) / 10, "it is of all shards"
-        assert "idle" not in [one["name"] for one in cluster.json("who")["clients"]], "it has asked for nothing"
-        both = cluster.kvctl("heat", "--client", "cart", "--node", "node-1")
+        assert "idle" not in [one["name"] for one in cluster.json("load", "who")["clients"]], "it has asked for nothing"
+        both = cluster.kvctl("load", "heat", "--client", "cart", "--node", "node-1")
         assert both.returncode != 0 and "not by both" in both.stderr
         for flag in ("--node", "--client"):
-            assert cluster.kvctl("heat", flag, "never").returncode == 7
+            assert cluster.kvctl("load", "heat", flag, "never").returncode == 7
 
         split = cluster.kvctl("split", "orders", "--at", "f", "--to", "none", "--wait")
         assert split.returncode == 0, split.stderr
-        mark = wait_for(lambda: [one for one in cluster.json("heat", "orders")["marks"]
+        mark = wait_for(lambda: [one for one in cluster.json("load", "heat", "orders")["marks"]
                                  if one["kind"] == "operation"], what="the split in the picture")[-1]
         assert mark["row"] == 0 and mark["show"] == f"kvctl cluster events op {mark['operation']}"
-        shown = wait_for(lambda: cluster.json("heat", "--client", "other"), what="the picture of a client of another table")
+        shown = wait_for(lambda: cluster.json("load", "heat", "--client", "other"), what="the picture of a client of another table")
         assert [row["table"] for row in shown["rows"]] == ["events"]
         assert not [one for one in shown["marks"] if one["kind"] == "operation"]
         assert cluster.kvctl(*mark["undo"].split()[1:], "--wait").returncode == 0
@@ -193,7 +186,7 @@ def test_the_history_outlives_the_acting_controller(tmp_path):
         wait_for(lambda: rows("writes") == {"": 300, "m": 100}, what="the history there")
         assert by_node() == served
         assert rows("writes", "--client", "cart") == {"": 300, "m": 100}
-        unknown = cluster.kvctl("heat", "never")
+        unknown = cluster.kvctl("load", "heat", "never")
         assert unknown.returncode == 7 and "there is no table named never" in unknown.stderr
     finally:
         cluster.down()

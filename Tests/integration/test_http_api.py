@@ -83,7 +83,7 @@ def secure_cluster(directory, *flags, tls=True):
     try:
         cluster.up()
         cluster.wait_until_risen()
-        (directory / "ca.pem").write_text(cluster.kvctl("certs", "authority").stdout)
+        (directory / "ca.pem").write_text(cluster.kvctl("certs", "ca").stdout)
         origin = f"{'https' if tls else 'http'}://{active(cluster)['admin']}"
         yield cluster, Curl(origin, create_token(cluster, "test-admin", "admin"), ("--cacert", directory / "ca.pem"))
     finally:

@@ -24,11 +24,3 @@ def test_no_write_follows_a_refused_multi(words, text):
         result = run("kvctl", *words, "--dry-run", *router.flags, input=text)
     assert result.returncode == 0, result.stderr
     assert b"MULTI" in commands and not {b"SET", b"KV.PUT"} & set(commands), commands
-
-
-def test_a_table_check_passes_where_writes_cannot_be_queued():
-    """Routers at format version 1 accept MULTI, and refuse the write in it."""
-    replies = REPLIES | {b"MULTI": b"+OK\r\n", b"KV.PUT": b"-UNAVAILABLE transactions require format version 2\r\n"}
-    with FakeRouter(fault=lambda command: replies.get(command[0], b"+OK\r\n")) as router:
-        result = run("kvctl", "table", "import", "t", "-", "--dry-run", *router.flags, input="key,value\na,1\n")
-    assert result.returncode == 0, result.stderr

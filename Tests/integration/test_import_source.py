@@ -65,7 +65,7 @@ def relay(route, before_scan=lambda number: None):
 
 def load_without_info(cluster, port, database, code):
     source(port, 0).execute_command("ACL", "SETUSER", "plain", "on", ">secret", "~*", "+@all", "-@dangerous")
-    result = cluster.kvctl("import", "--from", f"redis://plain:secret@127.0.0.1:{port}/{database}", "--database", 1, "-o", "json")
+    result = cluster.kvctl("database", "import", "--from", f"redis://plain:secret@127.0.0.1:{port}/{database}", "--database", 1, "-o", "json")
     assert result.returncode == code, result
     return json.loads(result.stdout)
 
@@ -120,7 +120,7 @@ def test_an_address_that_leads_to_another_server_fails_the_import(target, tmp_pa
         source(first).set("k", 1)
         ports = iter([first])
         with relay(lambda: next(ports, second)) as relayed:
-            result = target.kvctl("import", "--from", f"redis://127.0.0.1:{relayed}")
+            result = target.kvctl("database", "import", "--from", f"redis://127.0.0.1:{relayed}")
     assert result.returncode == REFUSED and "another server" in result.stderr, result
 
 

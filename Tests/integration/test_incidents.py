@@ -84,9 +84,9 @@ def test_one_reads_a_whole_table(cluster, operator):
     one.clicks_on(one.page.locator(".request summary").filter(has_text="hgetall"))
     one.sees("Use HSCAN")
     one.sees("analytics")
-    assert "hgetall events: ok" in one.types("slow", "--table", "events")
-    wait_for(lambda: any(client["name"] == "analytics" for client in cluster.json("who")["clients"]), what="the router's next report")
-    assert "analytics" in one.types("who")
+    assert "hgetall events: ok" in one.types("load", "slow", "--table", "events")
+    wait_for(lambda: any(client["name"] == "analytics" for client in cluster.json("load", "who")["clients"]), what="the router's next report")
+    assert "analytics" in one.types("load", "who")
 
 
 @pytest.mark.extended
@@ -100,7 +100,7 @@ def test_one_key_is_hot(cluster, operator):
         one.sees("the key 0000000000000500 of table orders takes", "[data-key=load]")
         one.clicks_on(one.page.locator("[data-key=load]").get_by_role("link", name="RK050"))
         assert "a hot key cannot be split" in one.types("doctor")
-        assert "0000000000000500" in one.types("top", "--once")
+        assert "0000000000000500" in one.types("load", "top", "--once")
     finally:
         bench.kill()
         bench.wait()
@@ -120,7 +120,7 @@ def test_a_leader_hangs(cluster, operator):
         one.clicks_on(one.page.get_by_role("button", name="Replace"))
         one.sees(f"kvctl replace {leader}", "dialog code.line")
         assert f"{leader} is" in one.types("doctor").splitlines()[1], "the cause comes first"
-        assert f" at {leader}" in one.types("slow", "--table", "orders")
+        assert f" at {leader}" in one.types("load", "slow", "--table", "orders")
         assert f"replaces {leader}" in one.types("replace", leader, "--dry-run")
     finally:
         cluster.resume(leader)
@@ -129,8 +129,8 @@ def test_a_leader_hangs(cluster, operator):
 
 @pytest.mark.extended
 def test_a_rack_is_lost(cluster, operator):
-    lost = [node["name"] for node in cluster.json("nodes")["nodes"] if node["zone"] == "zone-2"]
-    holder = next(node["name"] for node in cluster.json("nodes")["nodes"] if node["name"] in lost and node["replicas"])
+    lost = [node["name"] for node in cluster.json("node", "list")["nodes"] if node["zone"] == "zone-2"]
+    holder = next(node["name"] for node in cluster.json("node", "list")["nodes"] if node["name"] in lost and node["replicas"])
     cluster.kill(*lost)
     wait_for(lambda: cluster.kvctl("status").returncode == 5, what="the verdict")
     text = f"no node of zone zone-2 sends heartbeats: {', '.join(lost)}"
@@ -140,7 +140,7 @@ def test_a_rack_is_lost(cluster, operator):
     one.clicks_on(one.page.locator(".banner").get_by_role("link", name="zone-2"))
     expect(one.page.locator("[data-key='zone zone-2']").locator(".zone-node.bad, .zone-node.warn")).to_have_count(len(lost))
     assert text in one.types("doctor").splitlines()[1]
-    assert "# not now: no node of its zone sends heartbeats" in cluster.kvctl("runbook", "RK020", "node", holder).stdout
+    assert "# not now: no node of its zone sends heartbeats" in cluster.kvctl("debug", "runbook", "RK020", "node", holder).stdout
     for name in lost:
         cluster.start(name)
     cluster.wait_until_healthy()
@@ -153,7 +153,7 @@ def test_a_setting_of_yesterday_evening(cluster, operator):
     wait_for(lambda: cluster.kvctl("status").returncode == 5, what="the verdict")
     one = operator()
     assert "automatic repair is off" in one.types("doctor")
-    assert "repair is off now, was auto" in one.types("story", "--since", "yesterday")
+    assert "repair is off now, was auto" in one.types("cluster", "events", "--since", "yesterday")
     one.sees("repair is off now, was auto", "[data-key=changes]")
     one.clicks_on(one.page.get_by_role("button", name="Revert"))
     one.sees("kvctl config set repair auto", "dialog code.line")

@@ -99,6 +99,6 @@ def test_saved_files_work_in_a_cluster_and_a_partial_verification_fails(tmp_path
         cluster.wait_until_risen()
         assert cluster.kvctl("table", "verify", "stocks").returncode == 0
         cluster.keep_away("node-3")
-        wait_for(lambda: "down" in [node["state"] for node in cluster.json("nodes")["nodes"]], what="a node that is down")
+        wait_for(lambda: "down" in [node["state"] for node in cluster.json("node", "list")["nodes"]], what="a node that is down")
         result = cluster.kvctl("table", "verify", "stocks", "-o", "json")
         assert result.returncode == UNHEALTHY and json.loads(result.stdout)["verification"]["partialShards"] > 0, result

@@ -272,7 +272,7 @@ def test_the_controllers_of_the_page_come_back_by_the_runbook(image, tmp_path):
         first.machine.run("redis-cli", "PING")
         wait_until_healthy()
         first.do("kvctl table create kept")
-        wait_for(lambda: first.do("kvctl put kept k v"), what="a router that takes a write")
+        wait_for(lambda: first.do("kvctl record put kept k v"), what="a router that takes a write")
         first.do("kvctl certs rotate")
         wait_for(lambda: 1 not in [one["number"] for one in json.loads(first.do("kvctl security status -o json"))["authorities"]],
                  180, "the removal of the first CA")
@@ -285,12 +285,12 @@ def test_the_controllers_of_the_page_come_back_by_the_runbook(image, tmp_path):
                 reader.do(f"chown rangekeeper: {DATA} && rm -rf {into}.lost && mv {into} {into}.lost")
                 filled = block.replace("INTO", into).replace("STATE", "/srv/disk1/rangekeeper/security/state")
                 reader.do(f"set -e\n{filled}")
-            first.do(f"runuser -u rangekeeper -- kvctl recover --nodes {first.machine.ipv4}:7400 "
+            first.do(f"runuser -u rangekeeper -- kvctl metadata recover --nodes {first.machine.ipv4}:7400 "
                      f"--into {into} --name controller-1 --peers {peers}")
             for reader in readers:
                 reader.start("kvcontrollerd")
             wait_until_healthy()
-            assert first.do("kvctl get kept k") == "v\n"
+            assert first.do("kvctl record get kept k") == "v\n"
             assert first.do("kvctl security status").startswith("require")
 
 
@@ -350,7 +350,7 @@ def test_the_containers_make_a_cluster(packages, tmp_path):
             assert service.get("volumes", [f"{name}:{DATA}"]) == [f"{name}:{DATA}"]
             network[name].call("chown", f"{user}:", DATA)
             network[name].start(*inside(name, *shlex.split(service["command"])), log="daemon")
-        succeed(network["router-1"], *inside("router-1", "kvctl", "wait", "--timeout", "60s"))
+        succeed(network["router-1"], *inside("router-1", "kvctl", "cluster", "wait", "--timeout", "60s"))
         for name, service in services.items():
             succeed(network[name], *inside(name, "sh", "-c", service["healthcheck"]["test"]))
         assert succeed(network["node-1"], "redis-cli", "-h", "router-1", "KV.CREATE", "t") == "OK\n"

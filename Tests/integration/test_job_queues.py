@@ -87,8 +87,8 @@ def kill_the_leader(cluster):
 
 
 def move(cluster):
-    [shard] = cluster.json("shards", f"_db{DATABASE}")["shards"]
-    moved = cluster.kvctl("move", shard["id"], "--to", "new", "--wait")
+    [shard] = cluster.json("shard", "list", f"_db{DATABASE}")["shards"]
+    moved = cluster.kvctl("shard", "move", shard["id"], "--to", "new", "--wait")
     assert moved.returncode == 0, moved.stderr
 
 

@@ -70,7 +70,7 @@ def hash_of(key, *names, kind="hash", **rest):
 def now(cluster):
     """A recovery point after all earlier writes and before all later ones."""
     # A new table has no recovery points until its first upload.
-    wait_for(lambda: do(cluster, "data-backup", "now"), 60)
+    wait_for(lambda: do(cluster, "backup", "now", "--scope", "data"), 60)
     moment = int(time.time() * 1000) + 2
     time.sleep(0.01)
     return text(moment)
@@ -300,7 +300,7 @@ def test_a_damaged_backup_restores_nothing(own_cluster, tmp_path):
     client.set("k:1", 1)
     restore = ("restore", "*", "--at", now(cluster), "--prefix", "old-")
     assert counts(keys(cluster, *restore, "--dry-run")) == {"created": 2}
-    do(cluster, "data-backup", "now")
+    do(cluster, "backup", "now", "--scope", "data")
     for path in (tmp_path / "backup").glob("*-[cpq]-*"):
         path.write_bytes(path.read_bytes()[:-1])
     for flags in (["--dry-run"], []):
@@ -328,4 +328,4 @@ def test_permissions_apply_to_the_backup_and_to_dry_runs(secure_cluster, tmp_pat
     assert refused.returncode == REFUSED and "NOPERM" in refused.stderr, refused
     assert counts(keys(ops, "restore", "*", *at, "--prefix", "old-")) == {"created": 2}
     assert counts(keys(cluster, "restore", "*", *at)) == {"kept": 4}
-    assert any(entry["verb"] == "keys.read" for entry in cluster.json("audit")["commands"])
+    assert any(entry["verb"] == "keys.read" for entry in cluster.json("audit", "list")["commands"])

@@ -25,10 +25,10 @@ def test_load_does_not_break_transactions(fresh_cluster):
     def rule_has_decided():
         for key in keys:
             client.get(key)
-        return len(cluster.json("shards", "_keys")["shards"]) > 1 or (
-            "split.keys is off" in cluster.kvctl("why").stdout and "RK054" in findings(cluster))
+        return len(cluster.json("shard", "list", "_keys")["shards"]) > 1 or (
+            "split.keys is off" in cluster.kvctl("cluster", "why").stdout and "RK054" in findings(cluster))
     wait_for(rule_has_decided, what="a decision of split.hot")
-    assert len(cluster.json("shards", "_keys")["shards"]) == 1
+    assert len(cluster.json("shard", "list", "_keys")["shards"]) == 1
     assert transaction() == [True, True]
     assert "RK053" not in findings(cluster)
 

@@ -1,14 +1,12 @@
-"""kvctl's aliases, hints, inspection commands and `node decommission`."""
+"""kvctl's hints, inspection commands and `node decommission`."""
 
 import json
-import signal
-import subprocess
 
 import pytest
-from conftest import BINARIES, _running, run, wait_for
-from fake_controller import FakeController, Refusal
+from conftest import _running, run, wait_for
+from fake_controller import FakeController
 
-USAGE, UNHEALTHY, REFUSED, INTERRUPTED = 2, 5, 7, 130
+USAGE, UNHEALTHY, REFUSED = 2, 5, 7
 
 
 @pytest.fixture(scope="module")
@@ -37,36 +35,18 @@ def test_familiar_terms_lead_to_commands(typed, suggested):
     assert result.returncode == USAGE and suggested in result.stderr, result
 
 
-@pytest.mark.parametrize("alias, released", [
-    ("events --search split", "story --words split"), ("node drain n --end", "drain n --end"),
-    ("group unsafe-recover 3 --yes", "group revive 3 --yes"), ("upgrade finalize --yes", "upgrade finish --yes"),
-    ("certs ca", "certs authority"), ("certs rotate --new-root-secret --yes", "certs rotate --new-seal --yes"),
-    ("table create t --if-not-exists", "table create t --if-missing"),
-    ("user password u --keep-old --password-file -", "user password u --beside --password-file -"),
-    ("user password u --revoke-old", "user password u --end-old"),
-    ("join-token --role node --ttl 2h", "join-token --role node --for 2h")])
-def test_an_alias_sends_the_same_request(alias, released):
-    def requests(line):
-        with FakeController() as fake:
-            result = run("kvctl", *line.split(), *fake.flags, input="a password of some length")
-        assert fake.asked, result
-        return fake.asked
-
-    assert requests(alias) == requests(released)
-
-
 @pytest.mark.parametrize("verdict, code", [("healthy", 0), ("degraded", UNHEALTHY)])
 def test_health(verdict, code):
     health = {"verdict": verdict, "isWhole": True, "findings": [], "notices": []}
     with FakeController(status=health | {"nodes": []}) as fake:
-        text, document = run("kvctl", "health", *fake.flags), run("kvctl", "health", "-o", "json", *fake.flags)
+        text, document = run("kvctl", "cluster", "health", *fake.flags), run("kvctl", "cluster", "health", "-o", "json", *fake.flags)
     assert text.returncode == document.returncode == code
     assert text.stdout.startswith(verdict) and text.stdout.count("\n") == 1
     assert json.loads(document.stdout) == health
 
 
 def test_routers_and_node_describe(pool):
-    assert [router["name"] for router in pool.json("routers")["routers"]] == ["router-1"]
+    assert [router["name"] for router in pool.json("router", "list")["routers"]] == ["router-1"]
     described = pool.json("node", "describe", "node-3")
     assert [group["id"] for group in described["groups"]] == [group["id"] for group in pool.groups()]
     assert described["node"]["disks"][0]["path"] in succeed(pool, "node", "describe", "node-3")
@@ -75,7 +55,7 @@ def test_routers_and_node_describe(pool):
 
 
 def test_decommission_several_nodes(pool):
-    succeed(pool, "put", "t", "k", "v")
+    succeed(pool, "record", "put", "t", "k", "v")
     pool.wait_until_caught_up()
     before = members(pool)
     # A plain drain of node-1 would choose node-4.
@@ -86,7 +66,7 @@ def test_decommission_several_nodes(pool):
     plan = pool.json(*command, "node-1", "--dry-run")
     assert plan["nodes"] == leaving and len(plan["moves"]) == 2 * len(before)
     assert {move["to"] for move in plan["moves"]} == {"node-5", "node-6"}
-    assert members(pool) == before and {node["weight"] for node in pool.json("nodes")["nodes"]} == {10}
+    assert members(pool) == before and {node["weight"] for node in pool.json("node", "list")["nodes"]} == {10}
 
     assert [line.split()[2] for line in succeed(pool, *command, "--yes").splitlines()[1:]] == ["drained"] * 3
     assert members(pool) == [["node-3", "node-5", "node-6"]] * len(before)
@@ -94,14 +74,14 @@ def test_decommission_several_nodes(pool):
     assert {copy["to"] for copy in copies} == {"node-5", "node-6"}
     again = {node["name"]: node["state"] for node in pool.json(*command, "--yes")["nodes"]}
     assert again == {"node-1": "draining", "node-2": "draining", "node-4": "up"}
-    assert pool.json("get", "t", "k")["value"] == "v"
+    assert pool.json("record", "get", "t", "k")["value"] == "v"
 
 
 @pytest.mark.extended
 @pytest.mark.real_timers
 def test_decommission_a_dead_node(fresh_cluster):
     cluster = fresh_cluster
-    succeed(cluster, "put", "t", "k", "v")
+    succeed(cluster, "record", "put", "t", "k", "v")
     succeed(cluster, "playground", "stop", "node-2", "--kill")
     wait_for(lambda: cluster.json("node", "describe", "node-2")["node"]["state"] == "down")
     [node] = cluster.json("node", "decommission", "node-2", "--yes")["nodes"]
@@ -109,7 +89,7 @@ def test_decommission_a_dead_node(fresh_cluster):
     assert "as last reported" in succeed(cluster, "node", "describe", "node-2")
     succeed(cluster, "node", "remove", "node-2", "--yes")
     cluster.wait_until_healthy()
-    assert cluster.json("get", "t", "k")["value"] == "v"
+    assert cluster.json("record", "get", "t", "k")["value"] == "v"
 
 
 @pytest.mark.extended
@@ -124,77 +104,7 @@ def test_a_decommissioned_node_needs_its_weight_back(fresh_cluster):
         assert result.returncode == 0 and remedy in result.stderr, result
     assert remedy in cluster.kvctl("doctor").stdout
     cluster.wait_until_healthy()
-    assert "(1 spare)" not in succeed(cluster, "health")
+    assert "(1 spare)" not in succeed(cluster, "cluster", "health")
     succeed(cluster, "node", "weight", "node-2", "10")
-    assert "(1 spare)" in succeed(cluster, "health")
+    assert "(1 spare)" in succeed(cluster, "cluster", "health")
     assert "weight" not in cluster.kvctl("node", "spare", "node-2", "--end").stderr
-
-
-DECOMMISSION = ["node", "decommission", "n", "--yes"]
-DRAIN = {"id": 7, "kind": "drain", "from": "n", "step": "moving", "finished": False}
-
-
-def controller_with(operations, **answers):
-    """Node n holds one replica."""
-    nodes = {"nodes": [{"name": "n", "state": "up", "weight": 0}]}
-    return FakeController(node_decommission_check={"nodes": ["n"]}, nodes=nodes, ops_list={"operations": operations},
-                          status=nodes | {"groups": [{"id": 1, "replicas": [{"node": "n"}]}]}, **answers)
-
-
-@pytest.mark.parametrize("step, code", [("done", 0), ("cancelled", 1)])
-def test_an_interrupted_decommission_rejoins_its_drain(step, code):
-    operations = []
-    with controller_with(operations, drain={"operation": DRAIN}, ops_show={"operation": DRAIN}) as fake:
-        with subprocess.Popen([BINARIES / "kvctl", *DECOMMISSION, *fake.flags]) as first:
-            try:
-                wait_for(lambda: "ops.show" in fake.verbs())
-            finally:
-                first.send_signal(signal.SIGINT)
-        assert first.returncode == INTERRUPTED
-        operations.append(DRAIN)
-        fake.answers["ops.show"] = {"operation": DRAIN | {"step": step, "finished": True}}
-        assert run("kvctl", *DECOMMISSION, *fake.flags).returncode == code
-    assert fake.verbs().count("drain") == 1
-
-
-def test_decommission_waits_for_an_operation_on_its_group():
-    operations = [{"id": 6, "kind": "replaceReplica", "group": 1, "step": "copying"}]
-
-    def drain(_):
-        if operations:
-            raise Refusal("group 1 is busy")
-        return {"operation": DRAIN}
-
-    def show(arguments):
-        operations.clear()
-        return {"operation": {"id": arguments["operation"], "step": "done", "finished": True}}
-
-    with controller_with(operations, drain=drain, ops_show=show) as fake:
-        result = run("kvctl", *DECOMMISSION, *fake.flags)
-    assert result.returncode == 0, result.stderr
-    assert [arguments["operation"] for verb, arguments in fake.asked if verb == "ops.show"] == [6, 7]
-
-
-def test_decommission_fails_if_a_replica_returns():
-    done = {"operation": DRAIN | {"step": "done", "finished": True}}
-    with controller_with([], drain={"operation": DRAIN}, ops_show=done) as fake:
-        fake.answers["nodes"] = {"nodes": [{"name": "n", "state": "up", "weight": 0, "replicas": 1}]}
-        result = run("kvctl", *DECOMMISSION, *fake.flags)
-    assert result.returncode == 1 and "still holds replicas" in result.stderr, result
-
-
-@pytest.mark.extended
-@pytest.mark.parametrize("verb, weights", [("node.decommission.check", [0, 20]), ("drain", [0, 20]), ("ops.show", [0])])
-def test_a_refused_decommission_restores_the_weight_unless_a_drain_started(verb, weights):
-    def refuse_after_the_first_check(_):
-        if "node.weight" in fake.verbs():
-            raise Refusal("the target is taken")
-        return {"nodes": ["n"]}
-
-    with controller_with([], node_weight={}, drain={"operation": DRAIN}) as fake:
-        fake.answers["nodes"] = {"nodes": [{"name": "n", "state": "up", "weight": 20}]}
-        fake.answers[verb] = refuse_after_the_first_check
-        result = run("kvctl", *DECOMMISSION, *fake.flags)
-    assert result.returncode == REFUSED, result
-    assert [arguments["weight"] for asked, arguments in fake.asked if asked == "node.weight"] == weights
-    assert ("run the same command" in result.stderr) == (weights == [0])

@@ -28,19 +28,19 @@ def test_record_commands_report_a_missing_table(cluster):
         return result.returncode, result.stdout, result.stderr
 
     assert cluster.kvctl("table", "create", "stocks").returncode == 0
-    assert outcome("list", "stocks") == (0, "", "")
-    assert "no record" in outcome("get", "stocks", "A")[2]
-    assert outcome("put", "stocks", "A", "1")[::2] == (0, "")
+    assert outcome("record", "list", "stocks") == (0, "", "")
+    assert "no record" in outcome("record", "get", "stocks", "A")[2]
+    assert outcome("record", "put", "stocks", "A", "1")[::2] == (0, "")
     missing = "there is no table 'stcoks'; did you mean stocks?\n"
-    assert outcome("list", "stcoks") == (0, "", "warning: " + missing)
-    assert outcome("del", "stcoks", "A") == (0, "there was no record\n", "warning: " + missing)
-    assert outcome("get", "stcoks", "A") == (1, "", "kvctl: " + missing)
-    assert cluster.json("list", "stcoks") == {"records": [], "more": False}
-    assert "keys export" in outcome("get", "_keys", "visits")[2]
-    assert outcome("put", "scripted", "A", "1")[::2] == (0, "")
+    assert outcome("record", "list", "stcoks") == (0, "", "warning: " + missing)
+    assert outcome("record", "delete", "stcoks", "A") == (0, "there was no record\n", "warning: " + missing)
+    assert outcome("record", "get", "stcoks", "A") == (1, "", "kvctl: " + missing)
+    assert cluster.json("record", "list", "stcoks") == {"records": [], "more": False}
+    assert "keys export" in outcome("record", "get", "_keys", "visits")[2]
+    assert outcome("record", "put", "scripted", "A", "1")[::2] == (0, "")
     terminal, device = os.openpty()
     try:
-        subprocess.run([BINARIES / "kvctl", "put", "stcoks", "A", "1", "--dir", cluster.directory],
+        subprocess.run([BINARIES / "kvctl", "record", "put", "stcoks", "A", "1", "--dir", cluster.directory],
                        stdout=subprocess.DEVNULL, stderr=device, check=True, timeout=60)
         assert select.select([terminal], [], [], 10)[0]
         assert b"was created; did you mean stocks?" in os.read(terminal, 4096)

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 from conftest import Cluster, wait_for
-from fake_cluster import GET, GOODBYE, HELLO, HIGHEST, QUORUM, REQUESTS, RESPONSES, frame, hello
+from fake_cluster import GET, GOODBYE, HELLO, QUORUM, REQUESTS, RESPONSES, frame, hello
 from harness.skips import ExpectedSkip
 from test_metrics import value
 from test_node_commands import do
@@ -48,13 +48,13 @@ class Direct(contextlib.closing):
     """In a router's place at the leader of the table `plain`."""
 
     def __init__(self, cluster):
-        (self.shard,) = cluster.json("shards", "plain")["shards"]
+        (self.shard,) = cluster.json("shard", "list", "plain")["shards"]
         self.node = cluster.daemons[wait_for(lambda: cluster.group_of("plain")["leader"], what="a leader")]
         host, _, port = self.node["rpc"].rpartition(":")
         self.socket = socket.create_connection((host, int(port)), timeout=30)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.input = self.socket.makefile("rb")
-        self.socket.sendall(frame(HELLO, hello(ROUTER_ROLE, 0, "direct", cluster=0), (1, HIGHEST)))
+        self.socket.sendall(frame(HELLO, hello(ROUTER_ROLE, 0, "direct", cluster=0)))
         super().__init__(self)
 
     def close(self):
@@ -156,7 +156,7 @@ def test_requests_keep_their_order_while_the_shard_moves(cluster, table):
         finally:
             moved.set()
         list(clients)
-    assert len({shard["group"] for shard in cluster.json("shards", table)["shards"]}) == 2
+    assert len({shard["group"] for shard in cluster.json("shard", "list", table)["shards"]}) == 2
     assert lane_reads(cluster) > before + 500
 
 

@@ -1,19 +1,22 @@
-"""Large hashes of database 0 with real processes: kvctl on a hash with pages, and routers that convert hashes instead."""
+"""Large hashes of database 0 with real processes: kvctl on a hash with pages, and a router of release 0.5 that converts
+hashes instead."""
 
 import pytest
+import redis
 import test_plain_keys
-from conftest import Cluster, running
+from conftest import Cluster, _running, running, wait_for
+from harness.releases import programs_of
+from mixed_cluster import start_converting_router
 
 FIELDS = {f"f{number:05}": "v" * 100 for number in range(3_000)}
 
 
 @pytest.fixture(scope="module")
 def converting(tmp_path_factory):
-    directory = tmp_path_factory.mktemp("converting")
-    settings = directory / "kvrouter.ini"
-    settings.write_text("hashes.convert = true\n")
-    with running(Cluster(directory / "cluster", environment={"KVROUTER_CONFIG": str(settings)})) as cluster:
-        cluster.wait_until_risen()
+    """Today's daemons at the format version of release 0.5, but for router-1."""
+    programs = programs_of("0.5", tmp_path_factory)
+    for cluster in _running(tmp_path_factory.mktemp("converting") / "cluster", "--routers", "2", released=programs.parent):
+        start_converting_router(cluster, "router-1", programs)
         yield cluster
 
 
@@ -23,18 +26,28 @@ def run(cluster, *arguments, **options):
     return result.stdout
 
 
-def test_kvctl_works_on_a_hash_with_pages(cluster, tmp_path):
+def test_commands_on_records_work_on_a_hash_with_pages(cluster):
     client = cluster.redis(decode_responses=True)
     client.hset("big:1", mapping=FIELDS)
     client.expire("big:1", 1_000)
-    run(cluster, "put", "big:1", "f00001", "new")
-    assert "new" in run(cluster, "get", "big:1", "f00001")
-    assert "f00002" in run(cluster, "list", "big:1", "--limit", "3")
-    run(cluster, "import", "big:1", "-", input="key,value\nadded,1\n")
-    run(cluster, "export", "big:1", tmp_path / "big.csv")
-    rows = [line.split(",")[:2] for line in (tmp_path / "big.csv").read_text().splitlines()[1:]]
-    assert rows == sorted(map(list, (FIELDS | {"f00001": "new", "added": "1"}).items()))
+    run(cluster, "record", "put", "big:1", "f00001", "new")
+    assert "new" in run(cluster, "record", "get", "big:1", "f00001")
+    assert "f00002" in run(cluster, "record", "list", "big:1", "--limit", "3")
+    assert client.hgetall("big:1") == FIELDS | {"f00001": "new"}
     assert client.ttl("big:1") > 0 and "big:1" not in client.execute_command("KV.TABLES")
+
+
+def test_commands_on_tables_refuse_a_hash_with_pages(cluster):
+    client = cluster.redis(decode_responses=True)
+    client.hset("cache:1", mapping=FIELDS)
+    for words in (["table", "describe"], ["shard", "list"], ["load", "heat"], ["split"], ["table", "drop", "--yes"], ["table", "export"]):
+        result = cluster.kvctl(*words, "cache:1")
+        assert result.returncode == 7, (words, result.stderr)
+    assert cluster.kvctl("table", "import", "cache:1", "-", input="key,value\nadded,1\n").returncode == 7
+    for words in (["KV.DESCRIBE", "cache:1"], ["KV.DROP", "cache:1"], ["KV.CREATE", "cache:1", "IFMISSING"]):
+        with pytest.raises(redis.ResponseError):
+            client.execute_command(*words)
+    assert client.hgetall("cache:1") == FIELDS
 
 
 def test_a_hash_with_pages_is_exported_and_imported_as_a_key(cluster, tmp_path):
@@ -56,6 +69,25 @@ def test_a_hash_grows_in_transactions_with_a_table(tmp_path):
             assert replies == [1, number + 1]
         assert client.execute_command("KV.TABLES") == ["totals"]
         assert client.expire("cart:1", 1_000) and client.hlen("cart:1") == 200
+
+        # Where `_keys` is split, a hash cannot get pages.
+        run(cluster, "split", "_keys", "--at", "m", "--to", "none", "--wait")
+        assert client.hset("inline:1", "a", "v" * 600_000) == 1
+        with pytest.raises(redis.ResponseError, match="^TOOLARGE "):
+            client.hset("inline:1", "b", "v" * 600_000)
+        assert client.hkeys("inline:1") == ["a"] and client.execute_command("KV.TABLES") == ["totals"]
+
+
+def test_todays_router_serves_a_hash_that_becomes_a_table(converting):
+    old, new = (converting.redis(port=int(router["resp"].rpartition(":")[2])) for router in converting.info["routers"])
+    for name in (f"hash:{number}" for number in range(5)):
+        assert new.hset(name, "old", 1) == 1
+        for number in range(15):
+            assert old.hset(name, number, bytes(100_000)) == 1
+            assert new.hget(name, "old") == b"1" and new.hlen(name) == number + 2
+        wait_for(lambda name=name: name.encode() in new.execute_command("KV.TABLES"), what="the conversion")
+        assert [new.execute_command("KV.GET", name, "old", "STALE", "1s")[0] for _ in range(6)] == [b"1"] * 6
+        assert new.hincrby(name, "old", 1) == 2 and old.hget(name, "old") == b"2"
 
 
 def test_a_hash_becomes_a_table_while_clients_count_in_it(converting):

@@ -20,7 +20,7 @@ def cluster(tmp_path_factory):
 
 
 def keys(cluster, ranking="largestKeys"):
-    return {(one["database"], one["key"]): one for one in cluster.json("who", "--limit", 50)[ranking]}
+    return {(one["database"], one["key"]): one for one in cluster.json("load", "who", "--limit", 50)[ranking]}
 
 
 def test_a_script_executes_and_a_plain_write_only_waits(cluster):
@@ -29,14 +29,14 @@ def test_a_script_executes_and_a_plain_write_only_waits(cluster):
     client.eval(SCRIPT, 1, "report")
 
     def entries():
-        by_command = {one["command"]: one for one in cluster.json("slow")["requests"]}
+        by_command = {one["command"]: one for one in cluster.json("load", "slow")["requests"]}
         return "eval" in by_command and by_command
 
     slow = wait_for(entries, what="the script in the slow log")
     assert slow["eval"]["executed_ms"] > 0 and slow["set"]["executed_ms"] == 0
     assert slow["eval"]["executed_ms"] + slow["eval"]["waited_ms"] == pytest.approx(slow["eval"]["took_ms"], abs=1)
     assert (slow["eval"]["key"], slow["eval"]["script"]) == ("report", client.script_load(SCRIPT))
-    assert "executed for 0 ms, waited for" in cluster.kvctl("slow").stdout
+    assert "executed for 0 ms, waited for" in cluster.kvctl("load", "slow").stdout
 
 
 def test_who_lists_large_and_growing_keys(cluster):
@@ -56,7 +56,7 @@ def test_who_lists_large_and_growing_keys(cluster):
     assert {key: one["type"] for (database, key), one in largest.items() if database == 0} == {
         'blob:"\\xFF': "string", "seen:ids": "set", "queue:mail": "list", "orders": "table"}
     assert largest[0, "seen:ids"]["bytes"] == client.memory_usage("seen:ids", samples=0)
-    assert "queue:mail" in cluster.kvctl("who").stdout.partition("FASTEST-GROWING KEY")[2]
+    assert "queue:mail" in cluster.kvctl("load", "who").stdout.partition("FASTEST-GROWING KEY")[2]
 
 
 @pytest.mark.extended

@@ -18,7 +18,7 @@ def test_leaders_leave_and_return_with_their_reasons(many_groups):
         return sum(group["leader"] == "node-1" for group in cluster.groups())
 
     def reasons():
-        events = [one["event"] for one in cluster.json("why", "node", "node-1")["decisions"]]
+        events = [one["event"] for one in cluster.json("cluster", "why", "node", "node-1")["decisions"]]
         return [event["fields"]["reason"] for event in events if event["type"] == "leadersChanged"]
 
     def explained(reason):

@@ -42,7 +42,7 @@ class Rangekeeper:
         self.cluster.wait_until_caught_up(120)
         group = self.cluster.group_of(table)
         follower = next(one["node"] for one in group["replicas"] if one["node"] != group["leader"])
-        self.run("transfer", group["id"], follower)
+        self.run("group", "transfer-leader", group["id"], follower)
 
     def replace(self, table):
         self.run("replace", wait_for(lambda: self.cluster.group_of(table)["leader"], what="a leader"), "--wait")

@@ -32,22 +32,19 @@ def test_over_the_limit_is_an_error_and_the_connection_goes_on(cluster, key, val
     assert client.client_id() == before, "the connection was closed"
 
 
-def test_long_keys_bound_shards(upgraded_cluster):
-    """Commands to a shard name both its bounds. Daemons of the first release take no longer ones than a
-    record may have, so those wait for the next level; what is taken can be moved and dropped."""
-    cluster = upgraded_cluster
+def test_long_keys_bound_shards(fresh_cluster):
+    """Commands to a shard name both its bounds. A table with long ones can be moved and dropped."""
+    cluster = fresh_cluster
     client = cluster.redis(timeout=30)
     client.execute_command("KV.CREATE", "beside")
     client.hset("beside", "k", "v")
     low, high = b"a" * 600_000, b"c" * 600_000
-    with pytest.raises(redis.ResponseError, match="TOOLARGE.*format version 2"):
-        client.execute_command("KV.CREATE", "long", "SPLIT", low, high)
-    client.execute_command("KV.CREATE", "long", "SPLIT", low)
+    client.execute_command("KV.CREATE", "long", "SPLIT", low, high)
     records = {letter * 600_000: letter for letter in (b"b", b"d", b"e", b"f")}
     for key, value in records.items():
         assert client.hset("long", key, value) == 1
-    upper = max(shard["id"] for shard in cluster.json("shards", "long")["shards"])
-    moved = cluster.kvctl("move", upper, "--wait")
+    upper = max(shard["id"] for shard in cluster.json("shard", "list", "long")["shards"])
+    moved = cluster.kvctl("shard", "move", upper, "--wait")
     assert moved.returncode == 0, moved
     assert {key: client.hget("long", key) for key in records} == records
     assert client.delete("long") == 1
@@ -118,7 +115,7 @@ def test_whatever_is_accepted_lives_a_whole_life(fresh_cluster):
             watched = cluster.kvctl("ops", "watch", operation)
             assert watched.returncode == 0, watched
             upper = cluster.json("ops", "show", operation)["work"]["upper"]
-            moved = cluster.kvctl("move", upper, "--wait")
+            moved = cluster.kvctl("shard", "move", upper, "--wait")
             assert moved.returncode == 0, moved
     replaced = cluster.kvctl("replace", "node-1", "--wait")
     assert replaced.returncode == 0, replaced
@@ -128,7 +125,7 @@ def test_whatever_is_accepted_lives_a_whole_life(fresh_cluster):
     cluster.wait_until_healthy(60)
     check()
     # An answer larger than a frame.
-    shards = cluster.json("shards")["shards"]
+    shards = cluster.json("shard", "list")["shards"]
     assert len(shards) == 2 * (len(splits) + 2) + 4096
     assert sum(one["start"] == longest(b"c").decode() for one in shards) == 2
     assert client.delete(*tables.values(), "many") == 3

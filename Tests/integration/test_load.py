@@ -57,8 +57,8 @@ def totals(cluster):
 
 
 def line(cluster, table):
-    """The table's only shard in `kvctl top`; None while it is not there."""
-    lines = [shard for shard in cluster.json("top")["shards"] if shard["table"] == table]
+    """The table's only shard in `kvctl load top`; None while it is not there."""
+    lines = [shard for shard in cluster.json("load", "top")["shards"] if shard["table"] == table]
     return lines[0] if lines else None
 
 
@@ -93,14 +93,14 @@ def test_a_hot_part_has_its_median(fresh_cluster):
         rates = samples(cluster, "kvnode_shard_operations_per_second")
         assert rates[f'shard="{shard["id"]}",kind="read"'] > 0, rates
         wait_for(lambda: any(group["id"] == shard["group"] and group["reads"] and group["writes"]
-                             for group in cluster.json("top")["groups"]), what="the group's load")
+                             for group in cluster.json("load", "top")["groups"]), what="the group's load")
         # The controller splits there, and both halves are known to be busy at once.
         plan = cluster.kvctl("split", "warm", "--to", "none", "--wait", "-o", "json")
         assert plan.returncode == 0, plan.stdout + plan.stderr
         halves = wait_for(
-            lambda: [half for half in cluster.json("top")["shards"] if half["table"] == "warm"
+            lambda: [half for half in cluster.json("load", "top")["shards"] if half["table"] == "warm"
                      and half["reads"] + half["writes"] > 0][1:] and
-            [half for half in cluster.json("top")["shards"] if half["table"] == "warm"],
+            [half for half in cluster.json("load", "top")["shards"] if half["table"] == "warm"],
             what="loads of both halves")
         operations = [half["reads"] + half["writes"] for half in halves]
         assert min(operations) * 4 > max(operations), halves
@@ -132,7 +132,7 @@ def test_who_names_the_table_and_the_client_that_take_up_most(cluster):
     assert cluster.redis(client_name="n" * 500_000).hget("wide", key(1))
 
     def told():
-        who = cluster.json("who", "--limit", 50)
+        who = cluster.json("load", "who", "--limit", 50)
         tables = {one["name"]: one for one in who["tables"]}
         clients = {one["name"]: one for one in who["clients"]}
         if "wide" not in tables or not {"analytics", "n" * 128} <= clients.keys():
@@ -145,7 +145,7 @@ def test_who_names_the_table_and_the_client_that_take_up_most(cluster):
     # It asks for little and gets much: 30 times 500 records.
     assert table["records"] > 20 * table["operations"] or table["sentBytes"] > 5 * table["receivedBytes"]
     assert by_client["user"] == "default" and by_client["sentBytes"] > 0
-    shown = cluster.kvctl("who").stdout
+    shown = cluster.kvctl("load", "who").stdout
     assert "ROUTER TIME" in shown and "analytics" in shown
 
     entry = next(one for one in client.client_list() if one["name"] == "analytics")
@@ -158,5 +158,5 @@ def test_who_names_the_table_and_the_client_that_take_up_most(cluster):
     later = cluster.redis(client_name="later")
     later.execute_command("KV.CREATE", "narrow")
     wait_for(lambda: later.hset("narrow", "a", "b") >= 0 and any(
-        one["name"] == "later" for one in cluster.json("who", "--limit", 50)["clients"]), what="figures of after that")
+        one["name"] == "later" for one in cluster.json("load", "who", "--limit", 50)["clients"]), what="figures of after that")
     assert told(), "it keeps its name"

@@ -93,7 +93,7 @@ def wait_until_balanced(cluster, requests):
         print(f"{elapsed:4.0f} s: {parts}")
         if max(parts) <= IMBALANCE_MAX:
             return
-        assert elapsed < 180, f"{parts}\n{kvctl(cluster, 'why', '--limit', 100)}"
+        assert elapsed < 180, f"{parts}\n{kvctl(cluster, 'cluster', 'why', '--limit', 100)}"
 
 
 def test_added_nodes_take_their_share_of_a_hash_table(tmp_path):
@@ -151,17 +151,17 @@ def test_a_few_costly_scans_are_spread(tmp_path):
 
 
 def groups_of(cluster, table):
-    return {shard["group"] for shard in cluster.json("shards", table)["shards"]}
+    return {shard["group"] for shard in cluster.json("shard", "list", table)["shards"]}
 
 
 def spread_over_three_nodes(cluster, table):
     kvctl(cluster, "table", "create", table, "--split", key(RECORDS // 3), "--split", key(2 * RECORDS // 3))
-    for shard in cluster.json("shards", table)["shards"]:
-        kvctl(cluster, "move", shard["id"], "--to", "new", "--wait")
-    leaders = {group["id"]: group["leader"] for group in cluster.json("groups")["groups"]}
+    for shard in cluster.json("shard", "list", table)["shards"]:
+        kvctl(cluster, "shard", "move", shard["id"], "--to", "new", "--wait")
+    leaders = {group["id"]: group["leader"] for group in cluster.json("group", "list")["groups"]}
     for node, group in zip(("node-1", "node-2", "node-3"), groups_of(cluster, table), strict=True):
         if leaders[group] != node:
-            kvctl(cluster, "transfer", group, node, "--wait")
+            kvctl(cluster, "group", "transfer-leader", group, node, "--wait")
 
 
 def test_saturated_nodes_on_one_host_get_no_needless_groups(tmp_path):
@@ -178,7 +178,7 @@ def test_saturated_nodes_on_one_host_get_no_needless_groups(tmp_path):
             time.sleep(30)
         groups = len(groups_of(cluster, "t"))
         # With more cores, the leader may saturate one of them.
-        assert groups <= (1 if len(os.sched_getaffinity(0)) <= 2 else 3), kvctl(cluster, "why", "--limit", 100)
+        assert groups <= (1 if len(os.sched_getaffinity(0)) <= 2 else 3), kvctl(cluster, "cluster", "why", "--limit", 100)
 
         for rule in ("split.hot", "rebalance"):
             kvctl(cluster, "config", "set", rule, "off")

@@ -82,7 +82,7 @@ def test_an_owner_with_a_shorter_log_does_not_count_for_a_quorum(cluster, ending
 
     def has_reported():
         waited = (time.monotonic() - written) * 1000
-        node = next(one for one in cluster.json("nodes")["nodes"] if one["name"] == "node-1")
+        node = next(one for one in cluster.json("node", "list")["nodes"] if one["name"] == "node-1")
         return node["heartbeatAgeMillis"] + 300 < waited
     wait_for(has_reported, what="a heartbeat after the write")
     cluster.kill("node-1", "node-2")

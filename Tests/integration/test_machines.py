@@ -195,7 +195,7 @@ def test_daemons_join_a_closed_cluster_by_one_command_each(site):
     site.start("m1", "kvcontrollerd", CONTROLLER.format(name="controller-1") + "[security]\nmode = require\n")
 
     def join(machine, program, role, settings):
-        token = wait_for(lambda: site.kvctl("join-token", "--role", role).stdout, what="a join token")
+        token = wait_for(lambda: site.kvctl("join-token", "create", "--role", role).stdout, what="a join token")
         path = f"/etc/rangekeeper/{role}.token"
         site[machine].write(path, token)
         site.start(machine, program, f"{settings}[join]\ntoken = {path}\n")
@@ -207,23 +207,23 @@ def test_daemons_join_a_closed_cluster_by_one_command_each(site):
     wait_for(lambda: site.kvctl("status").returncode == 0, what="a healthy cluster")
 
     def good():
-        return {one["name"] for one in site.json("certs")["certificates"] if one["state"] == "good"}
+        return {one["name"] for one in site.json("certs", "list")["certificates"] if one["state"] == "good"}
     wait_for(lambda: good() == {"node-1", "node-2", "node-3", "router-1"}, what="certificates of all")
-    assert "kvctl user login" in site.kvctl("nodes", machine="m2").stderr
+    assert "kvctl user login" in site.kvctl("node", "list", machine="m2").stderr
 
 
 @pytest.mark.parametrize("program", ["kvcontrollerd", "kvnode"])
-@pytest.mark.extended_cases("0.4-kvnode")
-def test_released_daemons_beside_todays(site, released, program):
+@pytest.mark.extended_cases("kvnode")
+def test_released_daemons_beside_todays(site, latest_release, program):
     """During an upgrade in either order: whichever side is today's knows where the nodes are."""
     site = site("m1", "m2", "m3")
     site.controllers = f"{site['m1'].ipv4}:7300"
     # What is upgraded was founded before.
-    site.programs = {"kvcontrollerd": released / "programs/kvcontrollerd"}
+    site.programs = {"kvcontrollerd": latest_release / "programs/kvcontrollerd"}
     site.start("m1", "kvcontrollerd", CONTROLLER.format(name="controller-1"))
     wait_for(lambda: any(one["acting"] for one in site.json("status").get("controllers", [])), what="the cluster")
     site.stop("m1", "kvcontrollerd")
-    site.programs = {program: released / "programs" / program}
+    site.programs = {program: latest_release / "programs" / program}
     site.start_all()
     site.wait_until_served()
     assert site.rpc() == {f"node-{number}": f"10.0.0.{number}:7400" for number in (1, 2, 3)}
@@ -351,7 +351,7 @@ def test_a_node_that_only_its_own_machine_reaches_is_refused(site):
     reason = ("node node-2 is at 127.0.0.1:7400, which is reachable only from its own machine, and node-1 is on "
               "another one; listen on an external address: listen.rpc = :7400")
     wait_for(lambda: reason in site.log("m2", "kvnode"), what="the reason in the node's log")
-    assert reason in site.kvctl("why").stdout
+    assert reason in site.kvctl("cluster", "why").stdout
     assert list(site.rpc()) == ["node-1"]
     wait_for(lambda: reason in site["m2"].run("curl", "-s", "127.0.0.1:7401/readyz").stdout,
              what="the reason on the node's page")

@@ -6,8 +6,9 @@ import re
 
 import pytest
 from conftest import REPOSITORY, run
+from harness.spellings import current_spelling
+from harness.versions import LOWEST_FORMAT
 from runbooks import check_existence
-from spellings import command_of
 from test_metrics import documented
 
 # The shared cluster must report the production defaults.
@@ -23,9 +24,8 @@ PAGES = [README, CONTRIBUTING, CHANGELOG,
          *(page for folder in INSTALLED for page in sorted(folder.rglob("*.md")) if not page.is_symlink())]
 #: The others are about the code.
 FOR_USERS = [page for page in PAGES if page.parent.name != "internals"]
-#: These files may name paths that only the package provides. Changing a settings file makes dpkg prompt.
-WITH_RELEASED_PATHS = [path for pattern in ("systemd/examples/*.ini", "debian/*.conf", "debian/*.links",
-                                            "debian/changelog") for path in REPOSITORY.glob(pattern)]
+#: These files name the paths of earlier releases.
+WITH_RELEASED_PATHS = [REPOSITORY / "debian" / file for file in ("rangekeeper-common.links", "changelog")]
 #: Names with a dot that are files, units or credentials.
 FILES = re.compile(r"kv|.*\.(cfg|conf|d|ini|json|lock|pem|pl|service|slice|swift|target|yaml|yml)$")
 #: By the beginning of their row in docs/reference/limits.md or docs/internals/size-limits.md.
@@ -156,7 +156,7 @@ def test_pages_that_other_files_name_exist():
              for file in (REPOSITORY / folder).rglob("*") if file.is_file() and file.suffix != ".pyc"]
     missing = {f"{name(file)}: {page}" for file in files
                for page in re.findall(r"\b(?:docs|Runbooks)/[\w/-]+\.md", file.read_text(errors="replace"))
-               if not (REPOSITORY / page).exists() and not (file in WITH_RELEASED_PATHS and page in package_links())}
+               if not (REPOSITORY / page).exists() and file not in WITH_RELEASED_PATHS}
     assert not missing
 
 
@@ -172,9 +172,10 @@ def test_the_links_of_the_package_lead_to_pages():
                 if (REPOSITORY / link).exists() or not (REPOSITORY / target).is_file()]
 
 
-def test_the_pages_of_a_release_keep_their_paths(released):
-    share = released / "usr/share/rangekeeper"
-    paths = [str(page.relative_to(share)) for folder in ("docs", "Runbooks") for page in (share / folder).glob("*.md")]
+def test_the_pages_of_a_release_keep_their_paths(latest_release):
+    share = latest_release / "usr/share/rangekeeper"
+    paths = [str(page.relative_to(share)) for folder in ("docs", "Runbooks") for page in (share / folder).rglob("*.md")
+             if not page.is_symlink()]
     assert len(paths) > 50
     assert not [path for path in paths if not (REPOSITORY / package_links().get(path, path)).is_file()]
 
@@ -203,6 +204,11 @@ def test_installed_pages_need_no_others():
     assert not outside
 
 
+def in_current_names(page, text):
+    """The changelog describes each release in that release's spellings, and names what a release has removed."""
+    return current_spelling(text).replace("cluster apply --revert", "cluster apply") if page == CHANGELOG else text
+
+
 @functools.cache
 def help_of(*words):
     """Empty for what is no command."""
@@ -213,7 +219,7 @@ def help_of(*words):
 @pytest.mark.parametrize("page", [page for page in FOR_USERS if page.parent.name != "Runbooks"], ids=name)
 def test_commands_and_flags_exist(page):
     # test_runbooks.py runs the commands of console blocks.
-    text = re.sub(r"^```console.*?^```$", "", page.read_text(), flags=re.DOTALL | re.MULTILINE)
+    text = re.sub(r"^```console.*?^```$", "", in_current_names(page, page.read_text()), flags=re.DOTALL | re.MULTILINE)
     for command in re.findall(r"(?:^|`|\$ )kvctl ((?:[a-z][a-z-]* ?)+)", text, re.MULTILINE):
         words = command.split()
         # The longest beginning that is a command; what follows are arguments.
@@ -225,12 +231,9 @@ def test_commands_and_flags_exist(page):
 def test_flags_in_sentences_exist():
     unknown = []
     for page in FOR_USERS:
-        for command, rest in re.findall(r"`kvctl((?: [a-z][a-z-]*)+)([^`]* --[^`]*| --[^`]*)`", prose(page)):
+        for command, rest in re.findall(r"`kvctl((?: [a-z][a-z-]*)+)([^`]* --[^`]*| --[^`]*)`", in_current_names(page, prose(page))):
             words = command.split()
             text = next(filter(None, (help_of(*words[:count]) for count in range(len(words), 0, -1))), "")
-            if page == CHANGELOG and (known := command_of(words)):
-                # It describes each release in that release's spellings, which help omits.
-                text += "".join(f" --{flag['name']}" for flag in known["flags"])
             unknown += [f"{name(page)}: kvctl{command} {flag}" for flag in re.findall(r" (--[a-z-]+)", rest)
                         if not re.search(rf"{flag}(?![a-z-])", text)]
     assert not unknown
@@ -252,7 +255,7 @@ def test_settings_exist(cluster):
                for setting in re.findall(r"`([a-z]+(?:[.-][a-z]+)*\.[a-z-]+)(?: = [^`]*)?`", prose(page))
                if setting not in known and setting.replace(".", "-") not in flags and not FILES.match(setting)}
     # Upgrade steps must name the settings that a release has removed.
-    assert len(flags) > 50 and unknown == {"CHANGELOG.md: tables.implicit"}
+    assert len(flags) > 50 and unknown == {"CHANGELOG.md: hashes.convert", "CHANGELOG.md: tables.implicit"}
 
 
 @pytest.mark.docs
@@ -291,3 +294,23 @@ def test_limits_are_those_of_the_sources():
     for row, limit in LIMITS.items():
         shown = written(limit)
         assert re.search(rf"^\| {re.escape(row)}[^|]* \| {shown}\b", page, re.MULTILINE), (row, shown)
+
+
+def old_format_versions(text):
+    """The phrases of `text` that name a format version at which daemons no longer run."""
+    phrases = re.finditer(r"\b(?:format[ -]versions?|(?:at|from|cluster) formats?)(?: (?:of|is|from|below|up to|at least))? (\d+)\b",
+                          re.sub(r"[\s`*]+", " ", text), re.IGNORECASE)
+    return [phrase[0] for phrase in phrases if int(phrase[1]) < LOWEST_FORMAT]
+
+
+@pytest.mark.docs
+def test_only_the_page_on_upgrading_names_old_format_versions():
+    assert len(old_format_versions("Format version 6, at format 1, format\nversions below `5`, format version 70")) == 3
+    pages = [page for page in FOR_USERS if page not in (CHANGELOG, CONTRIBUTING, REPOSITORY / "docs/operate/upgrade.md")]
+    assert not [f"{name(page)}: {phrase}" for page in pages for phrase in old_format_versions(page.read_text())]
+
+
+@pytest.mark.docs
+def test_no_folder_is_named_legacy():
+    folders = [path for top in REPOSITORY.glob("[!.]*") for path in (top, *top.rglob("Legacy")) if path.name == "Legacy"]
+    assert not [name(folder) for folder in folders if folder.is_dir()]

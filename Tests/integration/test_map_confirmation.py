@@ -5,7 +5,7 @@ import asyncio
 import struct
 
 from fake_cluster import (
-    HELLO, HIGHEST, MAP_UPDATE, PING, STANDING, TABLE_REQUEST, TABLE_RESPONSE, WATCH_MAP, Reader, blob, frame, hello,
+    HELLO, MAP_UPDATE, PING, STANDING, TABLE_REQUEST, TABLE_RESPONSE, WATCH_MAP, Reader, blob, frame, hello,
     read_frame, sequence)
 
 ROUTER, SECURITY = 2, 50
@@ -26,7 +26,7 @@ async def answers(port, *requests):
     a map whether it is the last piece."""
     reader, writer = await asyncio.open_connection("127.0.0.1", port)
     try:
-        writer.write(frame(HELLO, hello(ROUTER, 0, "router-test", cluster=0), levels=(1, HIGHEST)))
+        writer.write(frame(HELLO, hello(ROUTER, 0, "router-test", cluster=0)))
         assert (await read_frame(reader))[0] == HELLO
         for request in requests:
             writer.write(frame(*request))

@@ -37,7 +37,7 @@ class Walled(Cluster):
         self.learn_authority()
 
     def learn_authority(self):
-        (self.directory / "authority.pem").write_text(self.do("certs", "authority"))
+        (self.directory / "authority.pem").write_text(self.do("certs", "ca"))
 
     def stranger(self):
         """A client that proves nothing."""
@@ -73,9 +73,7 @@ def closed(tmp_path):
 def test_doors_close_and_open_while_clients_work(unlocked):
     cluster = unlocked
     if "--open" not in cluster.flags:
-        refused = cluster.kvctl("security", "accept")
-        assert refused.returncode == EXIT_REFUSED and "kvctl upgrade status" in refused.stderr, refused
-        wait_for(lambda: cluster.kvctl("upgrade", "finish", "--yes").returncode == 0, what="the next level")
+        wait_for(lambda: cluster.kvctl("upgrade", "finalize", "--yes").returncode == 0, what="the next level")
     cluster.wait_until_risen()
     assert cluster.json("security", "status")["mode"] == "open"
     cluster.redis().execute_command("KV.CREATE", "plain")
@@ -84,7 +82,7 @@ def test_doors_close_and_open_while_clients_work(unlocked):
         cluster.do("security", "accept")
         clients.wait_for_progress()
     clients.check()
-    certificates = {(one["kind"], one["name"]) for one in cluster.json("certs")["certificates"]
+    certificates = {(one["kind"], one["name"]) for one in cluster.json("certs", "list")["certificates"]
                     if one["state"] in ("good", "own")}
     assert {(name.partition("-")[0], name) for name in cluster.daemons} <= certificates
 
@@ -111,7 +109,7 @@ def test_doors_close_and_open_while_clients_work(unlocked):
         cluster.do("security", "accept")
         wait_for(lambda: cluster.stranger().hget("plain", "client-0"), 5, "an open door")
         clients.wait_for_progress()
-        cluster.do("security", "open", "--yes")
+        cluster.do("security", "disable", "--yes")
         clients.wait_for_progress()
         wait_for(lambda: run("kvctl", "status", "--controllers", controllers).returncode == 0, what="a healthy cluster")
     clients.check()
@@ -131,7 +129,7 @@ def test_another_authority_takes_over_while_clients_work(closed):
     closed.redis().execute_command("KV.CREATE", "table", "IFMISSING")
     with Counters(closed, "table") as clients:
         clients.wait_for_progress()
-        closed.do("certs", "rotate", "--new-seal")
+        closed.do("certs", "rotate", "--new-root-secret")
         after = wait_for(
             lambda: [one for one in [closed.json("security", "status")["authorities"]]
                      if len(one) == 1 and one != before], 180, "the end of the authority before")[0]
@@ -146,7 +144,7 @@ def test_another_authority_takes_over_while_clients_work(closed):
 def test_clients_that_were_given_the_next_authority_go_on_connecting(closed):
     closed.wait_until_risen()
     closed.give_credentials()
-    (closed.directory / "both.pem").write_text(closed.do("certs", "authority", "--next"))
+    (closed.directory / "both.pem").write_text(closed.do("certs", "ca", "--next"))
 
     def connects(file):
         try:
@@ -169,7 +167,7 @@ def test_a_playground_can_be_closed_from_the_start(closed):
     assert closed.redis().execute_command("ACL", "WHOAMI") == b"admin"
     closed.redis().execute_command("KV.CREATE", "table", "IFMISSING")
     assert closed.redis().hset("table", "k", "v") == 1
-    assert closed.do("get", "table", "k") == "v\n"
+    assert closed.do("record", "get", "table", "k") == "v\n"
     closed.wait_until_healthy()
     again = closed.kvctl("playground", "up", "--detach", "--open")
     assert again.returncode == EXIT_REFUSED and "--open" in again.stderr, again
@@ -178,7 +176,7 @@ def test_a_playground_can_be_closed_from_the_start(closed):
     assert closed.redis().hget("table", "k") == b"v"
     closed.wait_until_risen()
     closed.do("table", "create", "made")
-    made = closed.json("audit")["commands"][-1]
+    made = closed.json("audit", "list")["commands"][-1]
     assert (made["verb"], made["proven"]) == ("table.create", "user admin"), made
 
 
@@ -224,14 +222,14 @@ def test_a_node_joins_by_a_token_and_is_sent_away(closed, tmp_path):
     closed.wait_until_risen()
 
     def make_token():
-        return closed.do("join-token", "--role", "node", "--name", "node-9")
+        return closed.do("join-token", "create", "--role", "node", "--name", "node-9")
 
     newcomer, thief = Newcomer(closed, tmp_path / "new"), Newcomer(closed, tmp_path / "thief")
     with newcomer:
         newcomer.wait_for_problem("waiting to join the cluster: join.token: there is no file")
         newcomer.token.write_text(make_token())
         newcomer.wait_until_ready()
-        nodes = {node["name"]: node["state"] for node in closed.json("nodes")["nodes"]}
+        nodes = {node["name"]: node["state"] for node in closed.json("node", "list")["nodes"]}
         assert nodes["node-9"] == "spare", nodes
     # It has its certificate; the token stays where it is.
     with newcomer:
@@ -241,7 +239,7 @@ def test_a_node_joins_by_a_token_and_is_sent_away(closed, tmp_path):
             thief.wait_for_problem("the join token was used by node node-9")
         closed.do("certs", "revoke", "node", "node-9", "--yes")
         newcomer.wait_for_problem("waiting to join the cluster: the join token was used by node node-9")
-        states = {one["name"]: one["state"] for one in closed.json("certs")["certificates"]}
+        states = {one["name"]: one["state"] for one in closed.json("certs", "list")["certificates"]}
         assert states["node-9"] == "revoked", states
         [lost] = wait_for(lambda: [one for one in closed.json("doctor")["findings"] if one["code"] == "RK020"],
                           what="the node's silence")

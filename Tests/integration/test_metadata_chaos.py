@@ -39,13 +39,13 @@ class Chaotic(Controllers):
 
     def return_spares(self):
         """Nodes that hold nothing any more can take over again."""
-        for node in self.json("nodes")["nodes"]:
+        for node in self.json("node", "list")["nodes"]:
             if node["state"] == "draining" and node["replicas"] == 0:
                 self.kvctl("node", "spare", node["name"])
 
     def known_to_nodes(self):
         """The map as the nodes alone know it."""
-        return self.json("recover", "--dry-run")
+        return self.json("metadata", "recover", "--dry-run")
 
 
 class ChaosCluster(Chaotic):
@@ -138,10 +138,10 @@ class Operator(threading.Thread):
 
     def move(self):
         shard = self.generator.choice(shards(self.cluster))
-        return ["move", shard["id"], "--to", self.other(shard["group"])]
+        return ["shard", "move", shard["id"], "--to", self.other(shard["group"])]
 
     def merge(self):
-        return ["merge", self.generator.choice(shards(self.cluster))["id"]]
+        return ["shard", "merge", self.generator.choice(shards(self.cluster))["id"]]
 
     def replace(self):
         self.cluster.return_spares()
@@ -216,7 +216,7 @@ def check_that_everything_ended_once(cluster, operator):
     assert len(unknown) <= len(operator.uncertain), (unknown, operator.uncertain)
 
     # The log of decisions is stored with what is decided: it shows what was decided twice.
-    decisions = cluster.json("why", "--limit", 1000)["decisions"]
+    decisions = cluster.json("cluster", "why", "--limit", 1000)["decisions"]
     assert min(one["number"] for one in decisions) <= 1, "the log no longer reaches back"
     numbers = Counter(one["number"] for one in decisions)
     assert max(numbers.values()) == 1, numbers.most_common(3)
@@ -232,7 +232,7 @@ def check_that_everything_ended_once(cluster, operator):
     assert max(handovers.values(), default=1) == 1, handovers.most_common(3)
 
     # One command in the audit log for each operation.
-    commands = cluster.json("audit", "--limit", 5000)["commands"]
+    commands = cluster.json("audit", "list", "--limit", 5000)["commands"]
     answers = Counter(int(number) for command in commands
                       for number in re.findall(r"^operation (\d+)$", command["text"]))
     assert max(answers.values(), default=1) == 1, answers.most_common(3)
@@ -247,7 +247,7 @@ def check_that_places_are_unique(cluster):
     """By the map, and by what the nodes hold themselves once there are no controllers."""
     cluster.check_nothing_was_decided_twice(shards_per_table=None)
     assert_tiled(cluster)
-    known, tables = cluster.json("shards")["shards"], cluster.tables()
+    known, tables = cluster.json("shard", "list")["shards"], cluster.tables()
     for group in cluster.groups():
         nodes = {replica["node"] for replica in group["replicas"]}
         assert len(nodes) == len(group["replicas"]) == 3, group

@@ -24,7 +24,7 @@ def test_tables_users_and_settings_outlive_the_controllers(tmp_path: Path) -> No
         cluster.up()
         cluster.wait_until_risen()
         succeed("table", "create", "carts", "--consistency", "quorum", "--vranges", "2")
-        succeed("put", "carts", "anna", "tea")
+        succeed("record", "put", "carts", "anna", "tea")
         succeed("config", "set", "moves.max", "3")
         succeed("user", "add", "shop", "--allow", "*=all", "--password-file", "-", input="a long password")
         wait_for_copies(cluster)

@@ -258,7 +258,7 @@ def test_leaderships_and_log_entries_tell_how_they_ended(fresh_cluster):
     assert entries("committed") >= 1
     target = next(replica["node"] for replica in group["replicas"] if replica["node"] != leader)
     assert [changes(node, "transfer") for node in (leader, target)] == [0, 0]
-    assert cluster.kvctl("transfer", group["id"], target, "--wait").returncode == 0
+    assert cluster.kvctl("group", "transfer-leader", group["id"], target, "--wait").returncode == 0
     # It ended at the one, and began at the other.
     wait_for(lambda: [changes(node, "transfer") for node in (leader, target)] == [1, 1],
              what="the hand-over in both nodes' metrics")
@@ -408,10 +408,10 @@ def test_slow_requests_tell_where_the_time_went(tmp_path):
             assert int(event["took_ms"]) + 2 >= int(event["queue_ms"]) + int(event["upstream_ms"])
             assert event["table"] == "slow" and "key" not in event
         assert log_events(cluster, "router-1", "messages_left_out")
-        slow = cluster.json("slow", "--table", "slow")["requests"]
+        slow = cluster.json("load", "slow", "--table", "slow")["requests"]
         assert len(slow) == 20 and slow[-1]["command"] == "hget" and slow[-1]["key"] == "key-1"
         assert slow[-1]["bytes"] > 0 and slow[-1]["user"] == "default" and slow[-1]["node"]
-        assert "hget slow key-1" in cluster.kvctl("slow").stdout
+        assert "hget slow key-1" in cluster.kvctl("load", "slow").stdout
         assert value(router, "kv_log_messages_dropped_total", level="warning") >= 80
 
         writes = [event for node in cluster.info["nodes"]

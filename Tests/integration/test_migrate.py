@@ -156,7 +156,7 @@ class Migrating(Controllers):
     def audit(self):
         verdict = self.kvctl("audit", "verify")
         assert verdict.returncode == 0, verdict.stdout + verdict.stderr
-        return self.kvctl("audit", "--limit", "5000").stdout
+        return self.kvctl("audit", "list", "--limit", "5000").stdout
 
 
 def check_backup(cluster, place, **options):

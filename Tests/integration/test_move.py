@@ -131,7 +131,7 @@ class ScriptedCluster(FakeCluster):
         node = None
         try:
             await fake_cluster.read_frame(reader)
-            writer.write(frame(fake_cluster.HELLO, fake_cluster.hello(3, 0, "controller-1")))
+            writer.write(self.greeting(3, 0, "controller-1") + self.standing())
             while True:
                 kind, body = await fake_cluster.read_frame(reader)
                 if kind == REGISTER:

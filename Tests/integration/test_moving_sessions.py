@@ -66,9 +66,9 @@ def test_answers_are_in_order_wherever_the_records_are(cluster):
             assert answers == wanted, f"seed {SEED}, {state}: {shortened(commands)}"
 
     work("before the move")
-    shard, = cluster.json("shards", TABLE.decode())["shards"]
+    shard, = cluster.json("shard", "list", TABLE.decode())["shards"]
     assert cluster.group_of(HEAVY.decode())["id"] == 3 - shard["group"], "the large records are where the others go"
-    operation = cluster.json("move", shard["id"], "--to", 3 - shard["group"], "--no-wait")["id"]
+    operation = cluster.json("shard", "move", shard["id"], "--to", 3 - shard["group"], "--no-wait")["id"]
     wait_for(lambda: cluster.json("ops", "show", operation)["step"] == "copying", 30, "the copy")
     assert cluster.kvctl("ops", "pause", operation).returncode == 0
     work("in the copy")

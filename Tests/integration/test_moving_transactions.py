@@ -16,9 +16,9 @@ KEYS = [f"{{one}}{number:03}" for number in range(100)]
 
 def begin_move(cluster, table):
     """Answers the operation, whose copy rests."""
-    [shard] = cluster.json("shards", table)["shards"]
+    [shard] = cluster.json("shard", "list", table)["shards"]
     target = next(one["id"] for one in cluster.groups() if one["id"] != shard["group"])
-    operation = cluster.json("move", shard["id"], "--to", target, "--no-wait")["id"]
+    operation = cluster.json("shard", "move", shard["id"], "--to", target, "--no-wait")["id"]
     wait_for(lambda: cluster.json("ops", "show", operation)["step"] == "copying", what="the copy")
     do(cluster, "ops", "pause", operation)
     return operation
@@ -97,7 +97,7 @@ def test_no_step_is_lost_while_leaders_change(cluster):
         for node in ("node-1", "node-2", "node-3"):
             go_on()
             if (group := cluster.group_of("tallies"))["leader"] != node:
-                do(cluster, "transfer", group["id"], node, "--wait")
+                do(cluster, "group", "transfer-leader", group["id"], node, "--wait")
         # It has a replica of the former owner too.
         cluster.keep_away("node-1")
         go_on()

@@ -22,14 +22,14 @@ def controller(programs, directory, name, ports):
             process.kill()
 
 
-def test_an_older_controller_is_named_before_anything_is_stored(tmp_path, released):
+def test_an_older_controller_is_named_before_anything_is_stored(tmp_path, latest_release):
     ports = {name: free_port() for name in ("c1", "c2", "c3")}
     identities = [tmp_path / name / "quorum/identity" for name in ports]
     with ExitStack() as running:
         log = running.enter_context(controller(BINARIES, tmp_path, "c1", ports))
         running.enter_context(controller(BINARIES, tmp_path, "c2", ports))
-        with controller(released / "programs", tmp_path, "c3", ports):
-            refusal = (f"c3 supports format versions up to {FORMATS[released.name]}, but a new cluster starts at "
+        with controller(latest_release / "programs", tmp_path, "c3", ports):
+            refusal = (f"c3 supports format versions up to {FORMATS[latest_release.name]}, but a new cluster starts at "
                        f"{HIGHEST}: install a newer version for c3")
             wait_for(lambda: refusal in log.read_text(), what="the refusal")
             assert not any(path.exists() for path in identities)

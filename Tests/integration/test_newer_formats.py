@@ -1,6 +1,5 @@
-"""What the first release does when it meets a form that it does not know: the reactions in
-Tests/formats.json that matter most, shown on its programs. A cluster of one replica of everything commits
-whatever is in its logs, so what a later version would have logged is added there."""
+"""What programs do when they meet a form that they do not know: the first release with the store of a later one, and
+today's node with a frame."""
 
 import socket
 import struct
@@ -8,7 +7,7 @@ import subprocess
 import time
 
 import pytest
-from conftest import BINARIES, Cluster, is_alive, wait_for
+from conftest import BINARIES, Cluster, is_alive
 from fake_cluster import HELLO, crc32c, frame, hello
 
 pytestmark = [pytest.mark.fault, pytest.mark.long]
@@ -57,13 +56,6 @@ class Log:
         self.content[self.end:self.end + len(batch)] = batch
         self.path.write_bytes(self.content)
 
-    def rename_last_batch(self, magic):
-        """Gives the last batch another magic, with the right checksum."""
-        at = self.batches[-1]
-        self.content[at:at + 4] = magic
-        self.content[at + 44:at + 48] = struct.pack("<I", crc32c(bytes(self.content[at:at + 44])))
-        self.path.write_bytes(self.content)
-
 
 @pytest.fixture
 def single(tmp_path, first_release):
@@ -83,10 +75,6 @@ def log_of(cluster, name):
     return (cluster.directory / "logs" / f"{name}.log").read_text()
 
 
-def disk_failures(cluster):
-    return [line for line in log_of(cluster, "node-1").splitlines() if '"event":"disk_failed"' in line]
-
-
 def data_of(cluster, name):
     return cluster.directory / name / "data"
 
@@ -96,50 +84,6 @@ def start_again(cluster, name):
     result = cluster.kvctl("playground", "start", name, "--timeout", "5s")
     time.sleep(0.5)
     return result.returncode == 0 and is_alive(cluster.pid(name))
-
-
-def test_a_batch_with_another_magic_is_cut_off(single):
-    """With the acknowledged write in it, and without a word."""
-    client = single.redis()
-    client.hset("table", "last", "1")
-    single.kill("node-1")
-    log = Log(data_of(single, "node-1") / "log")
-    log.rename_last_batch(b"RKBU")
-    assert start_again(single, "node-1")
-    assert b"RKBU" not in log.path.read_bytes()
-    assert client.hget("table", "first") == b"1"
-    assert client.hget("table", "last") is None
-
-
-def test_an_unknown_operation_ends_the_disk_for_good(single):
-    single.kill("node-1")
-    shard, = single.json("shards", "table")["shards"]
-    operation = struct.pack("<IIIBBHII", shard["group"], shard["id"], shard["epoch"], 99, 0, 0, 0, 0)
-    Log(data_of(single, "node-1") / "log").append(
-        shard["group"], struct.pack("<QIII", 1 << 62, 0, 1, 1) + operation)
-    for count in (1, 2):
-        single.kvctl("playground", "start", "node-1", "--timeout", "2s")
-        wait_for(lambda count=count: len(disk_failures(single)) == count, what="the end of the disk")
-        single.kill("node-1")
-    assert all("operation code 99" in line for line in disk_failures(single))
-
-
-def test_an_unknown_metadata_record_ends_who_comes_to_act(single):
-    single.kill("controller-1")
-    key, value = b"user/somebody", b""
-    change = struct.pack("<BI", 1, len(key)) + key + struct.pack("<I", len(value)) + value + bytes(8)
-    Log(data_of(single, "controller-1") / "quorum/log").append(1, b"\1" + struct.pack("<II", 0, 1) + change)
-    for _ in range(2):
-        assert not start_again(single, "controller-1")
-    assert "metadata record user/somebody: not a record of this version" in log_of(single, "controller-1")
-
-
-def test_an_unknown_metadata_command_ends_every_controller(single):
-    single.kill("controller-1")
-    Log(data_of(single, "controller-1") / "quorum/log").append(1, b"\x63")
-    for _ in range(2):
-        assert not start_again(single, "controller-1")
-    assert "metadata command of kind 99" in log_of(single, "controller-1")
 
 
 def test_a_newer_identity_is_refused_before_anything_is_written(single):
@@ -182,7 +126,5 @@ def dials_of_a_node(binaries, directory):
             node.wait()
 
 
-def test_an_unknown_frame_ends_the_connection_over_and_over(tmp_path, first_release):
-    """Today's nodes do so after growing pauses."""
-    assert dials_of_a_node(first_release / "programs", tmp_path / "before") > 50
+def test_an_unknown_frame_ends_the_connection_after_growing_pauses(tmp_path):
     assert dials_of_a_node(BINARIES, tmp_path / "today") < 15

@@ -30,7 +30,7 @@ def refusal(cluster, *words):
 
 
 def setting(cluster, name):
-    return next(one for one in cluster.json("config")["settings"] if one["name"] == name)
+    return next(one for one in cluster.json("config", "list")["settings"] if one["name"] == name)
 
 
 def node(cluster, name):
@@ -48,21 +48,21 @@ def test_settings_are_kept_over_a_restart_and_go_back(pool):
     cluster.start("controller-1")
     cluster.wait_until_healthy()
     assert do(cluster, "config", "get", "split.sustain").stdout == "45s\n"
-    row = next(line for line in do(cluster, "config").stdout.splitlines()
+    row = next(line for line in do(cluster, "config", "list").stdout.splitlines()
                if line.startswith("split.sustain"))
     assert "45s *" in row, row
     do(cluster, "config", "set", "split.sustain", "default")
     assert setting(cluster, "split.sustain") == before
-    assert "split.sustain" in cluster.kvctl("why").stdout
+    assert "split.sustain" in cluster.kvctl("cluster", "why").stdout
 
 
 def test_settings_refuse_what_they_do_not_allow(pool):
-    before = pool.json("config")
+    before = pool.json("config", "list")
     assert "off, propose or auto" in refusal(pool, "config", "set", "repair", "maybe")
     assert "such as 30s" in refusal(pool, "config", "set", "split.sustain", "soon")
     assert "did you mean repair?" in refusal(pool, "config", "set", "repiar", "off")
     assert "at most half of split.bytes" in refusal(pool, "config", "set", "merge.bytes", "64GiB")
-    assert pool.json("config") == before
+    assert pool.json("config", "list") == before
 
 
 def test_repair_that_is_off_is_a_finding(pool):
@@ -78,10 +78,10 @@ def test_repair_that_is_off_is_a_finding(pool):
 
 def test_weights(pool):
     assert node(pool, "node-1")["weight"] == 10
-    assert "WEIGHT" not in do(pool, "nodes").stdout
+    assert "WEIGHT" not in do(pool, "node", "list").stdout
     do(pool, "node", "weight", "node-1", "20")
     assert node(pool, "node-1")["weight"] == 20
-    assert "WEIGHT" in do(pool, "nodes").stdout
+    assert "WEIGHT" in do(pool, "node", "list").stdout
     assert "0 to 100" in refusal(pool, "node", "weight", "node-1", "101")
     assert pool.kvctl("node", "weight", "node-1", "heavy").returncode == 2
     assert "there are node-1" in refusal(pool, "node", "weight", "node-9", "1")
@@ -104,7 +104,7 @@ def test_maintenance_moves_leaders_and_ends(pool):
     do(pool, "node", "maintenance", leader, "--for", "30m")
     entry = node(pool, leader)
     assert entry["state"] == "maintenance" and entry["maintenanceUntil"] > 0
-    assert "maintenance until" in do(pool, "nodes").stdout
+    assert "maintenance until" in do(pool, "node", "list").stdout
     wait_for(lambda: all(group["leader"] not in (None, leader) for group in pool.groups()),
              what="other leaders")
     # Planned work leaves the verdict as it is, and is told; `wait` is for those who go on to the next node.
@@ -117,10 +117,10 @@ def test_maintenance_moves_leaders_and_ends(pool):
     assert "can tolerate one failure fewer meanwhile" in notice
     assert do(pool, "doctor").stdout.startswith("at risk: ")
     assert node(pool, leader)["state"] == "maintenance"
-    waiting = pool.kvctl("wait", "--timeout", "1s")
+    waiting = pool.kvctl("cluster", "wait", "--timeout", "1s")
     assert waiting.returncode == 6 and f"{leader} is in maintenance" in waiting.stderr
     pool.start(leader)
-    do(pool, "wait")
+    do(pool, "cluster", "wait")
     do(pool, "node", "maintenance", leader, "--end")
     assert node(pool, leader)["state"] == "up"
     assert "maintenanceUntil" not in node(pool, leader)
@@ -135,10 +135,10 @@ def test_removal_of_a_node(pool):
     assert "--yes" in refusal(pool, "node", "remove", "node-5")
     wait_for(lambda: pool.kvctl("node", "remove", "node-5", "--yes").returncode == 0,
              what="the removal")
-    assert "node-5" not in [one["name"] for one in pool.json("nodes")["nodes"]]
-    assert "node-5" in pool.kvctl("why").stdout
+    assert "node-5" not in [one["name"] for one in pool.json("node", "list")["nodes"]]
+    assert "node-5" in pool.kvctl("cluster", "why").stdout
     # It keeps its story.
-    assert any(event["type"] == "nodeRemoved" for entry in pool.json("story", "node", "node-5")["entries"] for event in entry["events"])
+    assert any(event["type"] == "nodeRemoved" for entry in pool.json("cluster", "events", "node", "node-5")["entries"] for event in entry["events"])
 
     def refused():
         return [one for one in pool.json("doctor")["findings"] if one["code"] == "RK028"]
@@ -159,14 +159,14 @@ def completed(cluster, *words, environment=None):
 def test_names_are_completed_from_the_cluster(pool):
     controllers = ",".join(one["rpc"] for one in pool.json("controller", "list")["controllers"])
     named = {"KVCTL_CONTROLLERS": controllers}
-    nodes = [one["name"] for one in pool.json("nodes")["nodes"]]
+    nodes = [one["name"] for one in pool.json("node", "list")["nodes"]]
     assert len(nodes) >= 4
-    for words in (["drain"], ["replace"], ["transfer", "1"], ["node", "weight"]):
+    for words in (["node", "drain"], ["replace"], ["group", "transfer-leader", "1"], ["node", "weight"]):
         assert completed(pool, *words, "", environment=named) == nodes, words
         assert completed(pool, *words, "--controllers", controllers, "") == nodes, words
         assert completed(pool, *words, "--dir", pool.directory, "") == nodes, words
     assert completed(pool, "controller", "remove", "", environment=named) == ["controller-1"]
-    assert completed(pool, "transfer", "", environment=named) == [
+    assert completed(pool, "group", "transfer-leader", "", environment=named) == [
         str(group["id"]) for group in pool.groups()]
     assert "router-1" in completed(pool, "playground", "stop", "--dir", pool.directory, "")
 
@@ -264,7 +264,7 @@ def test_a_proposal_is_shown_dropped_and_applied(fresh_cluster):
         listed = do(cluster, "ops", "list").stdout
         assert "proposed" in listed and "split.hot" in listed, listed
         assert f"kvctl ops apply {first['id']}" in do(cluster, "ops", "show", first["id"]).stdout
-        plan = cluster.json("apply", first["id"], "--dry-run")
+        plan = cluster.json("ops", "apply", first["id"], "--dry-run")
         assert plan["verb"] == first["kind"] and plan["steps"], plan
         assert plan["grounds"] == first["reason"]
         finding = next(one for one in cluster.json("doctor")["findings"]
@@ -275,10 +275,10 @@ def test_a_proposal_is_shown_dropped_and_applied(fresh_cluster):
 
         def applied():
             for one in proposals():
-                result = cluster.kvctl("apply", one["id"], "--wait", "-o", "json")
+                result = cluster.kvctl("ops", "apply", one["id"], "--wait", "-o", "json")
                 if result.returncode == 0:
                     return json.loads(result.stdout)
         done = wait_for(applied, 90, "an applied proposal")
     assert done["step"] == "done" and done["origin"] == "split.hot", done
     assert cluster.redis().hgetall("busy") == records
-    assert f"operation {done['id']} " in cluster.kvctl("why", "op", done["id"]).stdout
+    assert f"operation {done['id']} " in cluster.kvctl("cluster", "why", "op", done["id"]).stdout

@@ -69,7 +69,7 @@ def start_without_leaders(cluster, *names):
 def revive_all(cluster):
     for group in cluster.groups():
         if not group["leader"]:
-            result = cluster.kvctl("group", "revive", group["id"], "--yes")
+            result = cluster.kvctl("group", "unsafe-recover", group["id"], "--yes")
             assert result.returncode == 0, result.stdout + result.stderr
 
 
@@ -123,7 +123,7 @@ def test_what_two_nodes_had_is_waited_for(cluster):
     assert not cluster.group_of("t")["leader"]
     said = f"writes are missing on {victim}, possibly because a disk was restored from an older copy: start {keeper};"
     wait_for(lambda: said in advice(cluster), what="the advice")
-    assert f"{victim} has lost log entries of group {group['id']}," in cluster.kvctl("why").stdout
+    assert f"{victim} has lost log entries of group {group['id']}," in cluster.kvctl("cluster", "why").stdout
     # The node knows it by now.
     cluster.kill("controller-1", victim)
     start_without_leaders(cluster, "controller-1", victim)
@@ -142,7 +142,7 @@ def test_what_no_node_has_is_given_up_by_an_operator(cluster):
     start_without_leaders(cluster, *nodes)
     group = cluster.group_of("t")["id"]
     assert f"if no node has them any more: kvctl group unsafe-recover {group}" in advice(cluster)
-    assert "known entries, and any later ones" in cluster.kvctl("group", "revive", group, "--dry-run").stdout
+    assert "known entries, and any later ones" in cluster.kvctl("group", "unsafe-recover", group, "--dry-run").stdout
     revive_all(cluster)
     assert wait_for(lambda: cluster.redis().hgetall("t"), 30, "the table") == {b"old": b"1"}
     wait_for(lambda: cluster.kvctl("doctor").returncode == 0, 60, "a healthy cluster")
@@ -160,7 +160,7 @@ def test_a_revival_keeps_what_the_copy_has(cluster):
         write_and_be_heard(cluster)
         cluster.kill(lost)
     start_without_leaders(cluster, victim, laggard)
-    plan = wait_for(lambda: cluster.kvctl("group", "revive", group["id"], "--dry-run").stdout, what="a plan")
+    plan = wait_for(lambda: cluster.kvctl("group", "unsafe-recover", group["id"], "--dry-run").stdout, what="a plan")
     assert f"from its replica on {victim}" in plan and f"make sure that {lost} are stopped" in plan
     revive_all(cluster)
     assert wait_for(lambda: cluster.redis().hgetall("t"), 30, "the table") == {b"old": b"1", b"copied": b"1"}
@@ -177,7 +177,7 @@ def test_replicas_that_were_deleted_since_are_deleted_again(cluster):
         wait_for_deletions(deletions)
 
     def wait_for_deletions(count):
-        wait_for(lambda: cluster.kvctl("why").stdout.count("has deleted its retired replica") == count, 30, "a deletion")
+        wait_for(lambda: cluster.kvctl("cluster", "why").stdout.count("has deleted its retired replica") == count, 30, "a deletion")
 
     with older_disk(cluster, node):
         replace(node, deletions=1)
@@ -195,7 +195,7 @@ def test_a_new_owner_that_is_lost_is_not_waited_for(tmp_path):
     with contextmanager(_running)(tmp_path / "cluster", "--nodes", "5", "--spares", "2", environment=slow_copies) as cluster:
         cluster.wait_until_risen()
         cluster.json("table", "create", "t", "--consistency", "quorum", "--vranges", "2")
-        group = cluster.json("shards", "t")["shards"][0]["group"]
+        group = cluster.json("shard", "list", "t")["shards"][0]["group"]
         records = {b"%d" % number: b"v" * 2_000 for number in range(1_000)}
         cluster.redis(timeout=30).hset("t", mapping=records)
 

@@ -35,8 +35,7 @@ def operation(step="copying", **changes):
 def test_every_command_has_its_row_in_the_manual():
     page = (REPOSITORY / "docs/reference/commands.md").read_text()
     rows = " ".join(re.findall(r"^\| (`.*?) \| ", page, re.M))
-    commands = [one["name"] for one in json.loads(run("kvctl", "help", "-o", "json").stdout)["commands"]
-                if one["replacedBy"] is None]
+    commands = [one["name"] for one in json.loads(run("kvctl", "help", "-o", "json").stdout)["commands"]]
     missing = [one for one in commands if f"`{one}" not in rows and not one.startswith("playground")]
     assert len(commands) > 50 and not missing, missing
 
@@ -250,12 +249,12 @@ def test_a_plan_as_text_and_as_a_file(tmp_path):
         file = tmp_path / "plan.json"
         file.write_text(document.stdout)
         for source, words in (file, {}), ("-", {"input": document.stdout}):
-            result = run("kvctl", "apply", source, "--no-wait", *fake.flags, **words)
+            result = run("kvctl", "ops", "apply", source, "--no-wait", *fake.flags, **words)
             assert result.returncode == 0, result.stderr
             assert fake.asked[-1] == ("apply", {"plan": PLAN})
-        by_id = run("kvctl", "apply", 12, *fake.flags)
+        by_id = run("kvctl", "ops", "apply", 12, *fake.flags)
         assert by_id.returncode == 2 and fake.asked[-1] == ("ops.apply", {"operation": 12})
-        run("kvctl", "apply", 12, "--dry-run", *fake.flags)
+        run("kvctl", "ops", "apply", 12, "--dry-run", *fake.flags)
         assert fake.asked[-1] == ("ops.apply", {"operation": 12, "dryRun": True})
     assert fake.asked[0] == ("split", {"table": "stocks", "to": "new", "dryRun": True})
     lines = text.stdout.splitlines()
@@ -296,7 +295,7 @@ def test_files_that_are_no_plans(tmp_path, contents, code, message):
     if contents is not None:
         file.write_text(contents)
     with FakeController() as fake:
-        result = run("kvctl", "apply", file, *fake.flags)
+        result = run("kvctl", "ops", "apply", file, *fake.flags)
     assert result.returncode == code and message in result.stderr, result.stderr
     assert fake.asked == []
 
@@ -305,7 +304,7 @@ def test_refusals_keep_their_words_and_exit_code():
     def refuse(_):
         raise Refusal("shard 3 is being moved by operation 5")
     with FakeController(split=refuse, move=refuse, merge=refuse, ops_pause=refuse) as fake:
-        for words in (["split", "stocks"], ["move", "3"], ["merge", "3"], ["ops", "pause", "5"]):
+        for words in (["split", "stocks"], ["shard", "move", "3"], ["shard", "merge", "3"], ["ops", "pause", "5"]):
             result = run("kvctl", *words, *fake.flags)
             assert result.returncode == 7
             assert result.stderr == "kvctl: shard 3 is being moved by operation 5\n"
@@ -318,7 +317,7 @@ def test_what_does_not_exist_is_refused():
             raise Refusal("there is none", code)
         return refuse
     with FakeController(split=unknown("tableNotFound"), move=unknown("refused")) as fake:
-        for words in (["split", "nosuch"], ["move", "99"]):
+        for words in (["split", "nosuch"], ["shard", "move", "99"]):
             assert run("kvctl", *words, *fake.flags).returncode == 7
 
 
@@ -333,7 +332,7 @@ def test_settings():
         settings[1] |= {"value": arguments["value"], "isDefault": False}
         return {}
     with FakeController(config_list=lambda _: {"settings": settings}, config_set=change) as fake:
-        bare = run("kvctl", "config", *fake.flags)
+        bare = run("kvctl", "config", "list", *fake.flags)
         listed = run("kvctl", "config", "list", *fake.flags)
         got = run("kvctl", "config", "get", "split.rate", *fake.flags)
         unknown = run("kvctl", "config", "get", "split.rat", *fake.flags)
@@ -360,8 +359,8 @@ TOP = {
 
 def test_top_is_shown_once_without_a_terminal():
     with FakeController(top=TOP) as fake:
-        result = run("kvctl", "top", *fake.flags)
-        limited = run("kvctl", "top", "--limit", 3, "-o", "json", *fake.flags)
+        result = run("kvctl", "load", "top", *fake.flags)
+        limited = run("kvctl", "load", "top", "--limit", 3, "-o", "json", *fake.flags)
     assert result.returncode == 0, result.stderr
     rows = [line.split() for line in result.stdout.splitlines()]
     assert rows[1] == ["stocks", "12.3k", "12.0k", "300"]
@@ -374,7 +373,7 @@ def test_top_is_shown_once_without_a_terminal():
 
 def test_doctor_is_content_with_notices():
     finding = {"code": "RK043", "severity": "notice", "text": "1 proposal waits",
-               "advice": "kvctl apply 7"}
+               "advice": "kvctl ops apply 7"}
     with FakeController(doctor={"verdict": "healthy", "findings": [finding]}) as fake:
         result = run("kvctl", "doctor", *fake.flags)
     assert result.returncode == 0

@@ -87,7 +87,7 @@ def test_planned_changes_of_leaders_cost_no_answer(fresh_cluster):
             one = cluster.group_of("register")
             other = next(replica["node"] for replica in one["replicas"]
                          if replica["node"] != one["leader"])
-            result = cluster.kvctl("transfer", group, other, "--wait")
+            result = cluster.kvctl("group", "transfer-leader", group, other, "--wait")
             assert result.returncode == 0, result.stdout + result.stderr
         for _ in range(3):
             wait_for_progress(workload, inserts)
@@ -124,7 +124,7 @@ def test_node_killed_for_good_is_repaired(fresh_cluster, record_property):
     workload.check()
     inserts.check()
     cluster.wait_until_equal()
-    why = cluster.kvctl("why", "node", "node-2").stdout
+    why = cluster.kvctl("cluster", "why", "node", "node-2").stdout
     assert "node-2 is down" in why and "spare node-4" in why, why
 
     # The dead comes back: it has no place any more, is told so and says so.
@@ -132,7 +132,7 @@ def test_node_killed_for_good_is_repaired(fresh_cluster, record_property):
     log = cluster.directory / "logs" / "node-2.log"
     wait_for(lambda: log.read_text().count("replica removed") == 2, what="removed replicas")
     assert "moved from node-2 to node-4" in log.read_text()
-    node = next(node for node in cluster.json("nodes")["nodes"] if node["name"] == "node-2")
+    node = next(node for node in cluster.json("node", "list")["nodes"] if node["name"] == "node-2")
     assert node["replicas"] == 0
     # A restart finds nothing of them.
     cluster.kill("node-2")
@@ -146,13 +146,13 @@ def test_dead_spares_are_passed_over(spares_cluster):
     cluster = spares_cluster
     create(cluster, "inserts")
     cluster.kill("node-4")
-    wait_for(lambda: "node-4" in cluster.kvctl("why").stdout, what="the noticed death")
+    wait_for(lambda: "node-4" in cluster.kvctl("cluster", "why").stdout, what="the noticed death")
     with Inserts(cluster, "inserts") as inserts:
         wait_for_progress(inserts)
         result = cluster.kvctl("replace", "--group", 1, "--replica", "node-1", "--wait")
         assert result.returncode == 0, result.stdout + result.stderr
     assert holders(cluster)[1] in (["node-2", "node-3", "node-5"], ["node-2", "node-3", "node-6"])
-    why = cluster.kvctl("why", "group", 1).stdout
+    why = cluster.kvctl("cluster", "why", "group", 1).stdout
     assert "skipped node-4" in why and "no heartbeat for" in why, why
     inserts.check()
 
@@ -169,7 +169,7 @@ def test_of_three_spares_the_one_that_is_neither_dead_nor_full_takes_over(tmp_pa
         for cluster in _running(directory, "--nodes", "6", "--spares", "3"):
             create(cluster, "inserts")
             cluster.kill("node-4")
-            wait_for(lambda: "node-4 is down" in cluster.kvctl("why").stdout,
+            wait_for(lambda: "node-4 is down" in cluster.kvctl("cluster", "why").stdout,
                      what="the noticed death")
             with Inserts(cluster, "inserts", pause=0.01) as inserts:
                 wait_for_progress(inserts)
@@ -177,7 +177,7 @@ def test_of_three_spares_the_one_that_is_neither_dead_nor_full_takes_over(tmp_pa
                 wait_for(lambda: all(nodes == ["node-2", "node-3", "node-6"]
                                      for nodes in holders(cluster).values()), 60, "whole groups")
                 wait_for_progress(inserts)
-            why = cluster.kvctl("why", "group", 1).stdout
+            why = cluster.kvctl("cluster", "why", "group", 1).stdout
             assert "skipped node-4: down" in why and "node-5: " in why and "MiB free" in why, why
             inserts.check()
     finally:
@@ -220,7 +220,7 @@ def test_cancel_leaves_the_cluster_as_it_was(fresh_cluster):
     assert end["finished"], end
     if end["step"] == "cancelled":
         assert holders(cluster) == before
-        wait_for(lambda: next(node["state"] for node in cluster.json("nodes")["nodes"]
+        wait_for(lambda: next(node["state"] for node in cluster.json("node", "list")["nodes"]
                               if node["name"] == "node-4") == "spare", what="the spare's return")
     else:
         assert end["step"] == "done" and "node-4" in holders(cluster)[group]
@@ -237,18 +237,18 @@ def test_drain_and_transfer(spares_cluster):
         group = cluster.group_of("inserts")
         target = next(replica["node"] for replica in group["replicas"]
                       if replica["node"] != group["leader"])
-        result = cluster.kvctl("transfer", group["id"], target, "--wait")
+        result = cluster.kvctl("group", "transfer-leader", group["id"], target, "--wait")
         assert result.returncode == 0, result.stdout + result.stderr
         assert cluster.group_of("inserts")["leader"] == target
-        result = cluster.kvctl("drain", target, "--wait")
+        result = cluster.kvctl("node", "drain", target, "--wait")
         assert result.returncode == 0, result.stdout + result.stderr
         wait_for_progress(inserts)
     inserts.check()
     assert all(target not in nodes for nodes in holders(cluster).values())
-    state = {node["name"]: node["state"] for node in cluster.json("nodes")["nodes"]}
+    state = {node["name"]: node["state"] for node in cluster.json("node", "list")["nodes"]}
     assert state[target] == "draining"
-    assert cluster.kvctl("drain", target, "--end").returncode == 0
-    state = {node["name"]: node["state"] for node in cluster.json("nodes")["nodes"]}
+    assert cluster.kvctl("node", "drain", target, "--end").returncode == 0
+    state = {node["name"]: node["state"] for node in cluster.json("node", "list")["nodes"]}
     assert state[target] == "up"
 
 
@@ -258,7 +258,7 @@ def test_refusals_say_what_would_work(fresh_cluster):
     assert "there are" in refusal(cluster, "replace", "node-9")
     assert "live spares: node-4" in refusal(cluster, "replace", "node-1", "--with", "node-2")
     assert "nothing to replace" in refusal(cluster, "replace", "node-4")
-    assert "holds no replica of group 1" in refusal(cluster, "transfer", "1", "node-4")
+    assert "holds no replica of group 1" in refusal(cluster, "group", "transfer-leader", "1", "node-4")
     assert "kvctl ops list" in refusal(cluster, "ops", "cancel", "99")
     doctor = cluster.json("doctor")
     assert doctor.items() >= {"verdict": "healthy", "findings": [], "isWhole": True, "hasDataBackup": False}.items()
@@ -270,7 +270,7 @@ def test_refusals_say_what_would_work(fresh_cluster):
     doctor = cluster.json("doctor")
     assert doctor["verdict"] == "unavailable"
     assert {"RK010", "RK020"} <= {finding["code"] for finding in doctor["findings"]}
-    decisions = cluster.json("why")["decisions"]
+    decisions = cluster.json("cluster", "why")["decisions"]
     assert any(decision["text"].startswith("refused replace") for decision in decisions)
 
 
@@ -320,7 +320,7 @@ def test_wiped_node_is_replaced_and_joins_anew(fresh_cluster):
     inserts.check()
     cluster.wait_until_equal()
     cluster.wait_until_healthy()
-    why = cluster.kvctl("why").stdout
+    why = cluster.kvctl("cluster", "why").stdout
     assert "node-3~3" in why and "no heartbeat for" in why, why
 
 
@@ -363,7 +363,7 @@ def test_a_group_formed_short_is_filled(tmp_path):
         create(cluster, "five", "REPLICAS", 5)
         group = cluster.group_of("five")["id"]
         assert sizes() == {1: (3, 3), group: (3, 5)}
-        assert "2 missing" in cluster.kvctl("groups").stdout
+        assert "2 missing" in cluster.kvctl("group", "list").stdout
         finding = next(one for one in cluster.json("doctor")["findings"] if one["code"] == "RK011")
         assert f"kvctl replica add {group}" in finding["advice"], finding
         assert f"under-replicated: {group}" in refusal(cluster, "replica", "add", 1)
@@ -374,7 +374,7 @@ def test_a_group_formed_short_is_filled(tmp_path):
             assert sizes()[group] == (3, 5)
             file = tmp_path / "plan.json"
             file.write_text(json.dumps(plan))
-            applied = cluster.kvctl("apply", file, "--wait")
+            applied = cluster.kvctl("ops", "apply", file, "--wait")
             assert applied.returncode == 0, applied.stdout + applied.stderr
             assert sizes()[group] == (4, 5)
             assert cluster.kvctl("config", "set", "repair", "auto").returncode == 0
@@ -398,16 +398,16 @@ def test_an_empty_group_is_dissolved(fresh_cluster):
     create(cluster, "inserts")
     create(cluster, "other")
     assert cluster.group_of("inserts")["id"] != cluster.group_of("other")["id"]
-    shard = cluster.json("shards", "inserts")["shards"][0]["id"]
+    shard = cluster.json("shard", "list", "inserts")["shards"][0]["id"]
     home = cluster.group_of("inserts")["id"]
     assert cluster.kvctl("config", "set", "release.after", "0s").returncode == 0
     with Inserts(cluster, "inserts") as inserts:
         wait_for_progress(inserts)
-        moved = cluster.kvctl("move", shard, "--to", "new", "--wait")
+        moved = cluster.kvctl("shard", "move", shard, "--to", "new", "--wait")
         assert moved.returncode == 0, moved.stdout + moved.stderr
         formed = cluster.group_of("inserts")
         nodes = [replica["node"] for replica in formed["replicas"]]
-        assert cluster.kvctl("move", shard, "--to", home, "--wait").returncode == 0
+        assert cluster.kvctl("shard", "move", shard, "--to", home, "--wait").returncode == 0
         create(cluster, "alone", "REPLICAS", 1)
         alone = [group["id"] for group in cluster.groups() if len(group["replicas"]) == 1]
         assert len(alone) == 2, alone
@@ -419,11 +419,11 @@ def test_an_empty_group_is_dissolved(fresh_cluster):
         wait_for_progress(inserts)
     inserts.check()
     for group in [formed["id"], *alone]:
-        why = cluster.kvctl("why", "group", group).stdout
+        why = cluster.kvctl("cluster", "why", "group", group).stdout
         assert "is dissolved: it had no shards for 3s" in why, why
 
     def deleted():
-        why = cluster.kvctl("why", "--limit", 1000).stdout
+        why = cluster.kvctl("cluster", "why", "--limit", 1000).stdout
         return all(why.count(f"of group {group}") and
                    why.count(f"has deleted its retired replica {replica} ") == 1
                    for group, replica in [(formed["id"], one["replica"])
@@ -433,7 +433,7 @@ def test_an_empty_group_is_dissolved(fresh_cluster):
     wait_for(lambda: sum("is dissolved" in (cluster.directory / "logs" / f"{node}.log").read_text()
                          for node in nodes) == 3, 20, "the nodes' word")
     cluster.wait_until_healthy()
-    assert sum(node["replicas"] for node in cluster.json("nodes")["nodes"]) == 6
+    assert sum(node["replicas"] for node in cluster.json("node", "list")["nodes"]) == 6
     # Restarted nodes find nothing of it.
     cluster.kill(nodes[0])
     cluster.start(nodes[0])

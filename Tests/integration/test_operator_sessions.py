@@ -46,8 +46,7 @@ class Table:
     """The commands of kvctl, each with its examples as words, and what stands for the values of flags."""
 
     def __init__(self, told, shown, directory, controller, node, page):
-        # test_spellings.py covers the former names.
-        self.commands = [command for command in told["commands"] if command["replacedBy"] is None]
+        self.commands = told["commands"]
         self.global_flags = told["flags"]
         self.directory, self.controller, self.node, self.page = directory, controller, node, page
         #: Files that examples write, which others read.
@@ -95,7 +94,7 @@ class Operator:
         self.cluster, self.source, self.directory = cluster, source, directory
         # What no example can know.
         shown = {"ID": str(cluster.json("status")["cluster"]), "NUMBER:SEAL": cluster.json("audit", "verify")["head"],
-                 "SEQUENCER": cluster.json("get", "stocks", "A")["sequencer"], "HEX": "0" * 64, "HOST": "db1", "VERSION": "0.5.0"}
+                 "SEQUENCER": cluster.json("record", "get", "stocks", "A")["sequencer"], "HEX": "0" * 64, "HOST": "db1", "VERSION": "0.5.0"}
         self.table = Table(cluster.json("help"), shown, directory, *(cluster.daemons[name]["rpc"] for name in ("controller-1", "node-1")),
                            cluster.daemons["node-1"]["admin"])
         self.environment = os.environ | cluster.environment | {"HOME": str(directory)}
@@ -232,7 +231,7 @@ class Judge:
         for name, value in self.settings.items():
             assert settings[name]["isDefault" if value == "default" else "value"] in (value, True), settings[name]
         for table, records in self.records.items():
-            listed = self.operator.cluster.json("list", table, "--all")["records"]
+            listed = self.operator.cluster.json("record", "list", table, "--all")["records"]
             assert records.items() <= {one["key"]: one["value"] for one in listed}.items(), table
 
 
@@ -246,7 +245,7 @@ def cluster(tmp_path):
         cluster.up()
         cluster.wait_until_risen()
         for table in ("stocks", "users", "logs"):
-            result = cluster.kvctl("put", table, "A", "1")
+            result = cluster.kvctl("record", "put", table, "A", "1")
             assert result.returncode == 0, result.stderr
         yield cluster
     finally:

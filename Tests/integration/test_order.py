@@ -74,7 +74,7 @@ def test_planned_changes_of_leaders_cost_no_answer(fresh_cluster, pipelines):
     for change in range(9):
         go_on(pipelines)
         target = nodes[change % len(nodes)]
-        fresh_cluster.kvctl("transfer", group, target)
+        fresh_cluster.kvctl("group", "transfer-leader", group, target)
         leaders.add(fresh_cluster.group_of("t")["leader"])
     go_on(pipelines)
     assert len(leaders) > 1

@@ -35,7 +35,7 @@ def test_the_overview_of_a_healthy_cluster(cluster):
         return "p50" in overview.get("clients", {}) and all("cpu" in one for one in overview["members"][:-1])
     overview = overview_when(cluster, has_telemetry)
     assert (overview["nodes"], overview["routers"]) == ({"live": 4, "total": 4}, {"live": 1, "total": 1})
-    assert overview["shards"]["total"] == len(cluster.json("shards")["shards"])
+    assert overview["shards"]["total"] == len(cluster.json("shard", "list")["shards"])
     assert overview["backup"] == {"metadataConfigured": False, "dataConfigured": False}
     assert overview["clients"]["requests"] > 0
     assert 0 < overview["capacity"]["usedBytes"] < overview["capacity"]["totalBytes"] == shutil.disk_usage(cluster.directory).total

@@ -65,7 +65,7 @@ class Site:
 
     def start_node(self, *flags):
         self.start("kvnode", "node/n1", "--listen-rpc", address(), "--controllers", self.address, *flags)
-        wait_for(lambda: any(group["leader"] for group in self.ask("groups")["groups"]), what="a leader")
+        wait_for(lambda: any(group["leader"] for group in self.ask("group", "list")["groups"]), what="a leader")
 
     def kvctl(self, identity, *command):
         return run("kvctl", *command, "--controllers", self.address, "--identity", identity)
@@ -104,13 +104,13 @@ def test_a_restore_needs_no_seal_and_leaves_the_cluster_closed(site, tmp_path):
     controller.wait()
     shutil.rmtree(tmp_path / "c1")
 
-    restored = run("kvctl", "restore", "--from", backup, "--into", tmp_path / "c1", "--name", "c1", "--peers", f"c1={site.address}",
+    restored = run("kvctl", "metadata", "restore", "--from", backup, "--into", tmp_path / "c1", "--name", "c1", "--peers", f"c1={site.address}",
                    "--identity", site.admin)
     assert restored.returncode == 0, restored.stdout + restored.stderr
     site.start_controller("--backup-to", backup)
     assert site.ask("security", "status")["mode"] == "require"
-    assert site.ask("shards", "kept")["shards"]
-    assert run("kvctl", "shards", "kept", "--controllers", site.address, "--request-timeout", "1s").returncode != 0
+    assert site.ask("shard", "list", "kept")["shards"]
+    assert run("kvctl", "shard", "list", "kept", "--controllers", site.address, "--request-timeout", "1s").returncode != 0
 
 
 def test_a_revocation_voids_earlier_certificates_whatever_their_serial_numbers(site, tmp_path):
@@ -118,7 +118,7 @@ def test_a_revocation_voids_earlier_certificates_whatever_their_serial_numbers(s
         return [site.certify("user/anna", serial=serial) for serial in (1, 2**63 - 1, 2**64 - 1, 2**150)]
 
     def taken(identities):
-        return [site.kvctl(one, "groups").returncode == 0 for one in identities]
+        return [site.kvctl(one, "group", "list").returncode == 0 for one in identities]
 
     site.start_controller()
     site.start_node()
@@ -136,7 +136,7 @@ def test_a_revocation_voids_earlier_certificates_whatever_their_serial_numbers(s
 
 def test_a_revoked_node_comes_back_with_a_new_certificate(site):
     def is_up():
-        return site.ask("nodes")["nodes"][0]["state"] == "up"
+        return site.ask("node", "list")["nodes"][0]["state"] == "up"
 
     site.start_controller()
     site.start_node()
@@ -167,7 +167,7 @@ def test_after_an_exchange_only_the_new_authority_counts(site, tmp_path, has_int
         return newcomer
 
     def shown():
-        return site.kvctl(site.admin, "certs", "authority").stdout
+        return site.kvctl(site.admin, "certs", "ca").stdout
 
     port, pages, new = free_port(), address(), Authority(tmp_path / "new")
     sign_by(site.root)
@@ -203,7 +203,7 @@ def test_files_that_others_would_refuse_are_logged_and_not_used(site, tmp_path):
     def is_refused(step, why):
         site.add_user(step)
         wait_for(lambda: why in (tmp_path / "c1.log").read_text(), what=why)
-        site.ask("groups")
+        site.ask("group", "list")
 
     site.start_controller()
     site.start_node()
@@ -227,7 +227,7 @@ def test_a_certificate_ends_with_its_authority(site, tmp_path):
     site.renew("controller/c1", days=365)
     site.add_user("renewed")
     wait_for(lambda: "has a new certificate" in (tmp_path / "c1.log").read_text(), what="the new certificate")
-    site.ask("groups")
+    site.ask("group", "list")
     end = value(controller, "kv_security_certificate_expiry_timestamp_seconds")
     assert 1 < (end - time.time()) / 86_400 <= 2
 
@@ -237,7 +237,7 @@ def test_a_cluster_that_was_opened_can_be_closed_again(site):
     site.start_controller()
     site.start_node()
     site.ask("security", "accept")
-    site.ask("security", "open", "--yes")
+    site.ask("security", "disable", "--yes")
     site.start("kvrouter", "router/r1", "--listen-resp", address(), "--controllers", site.address)
     wait_for(lambda: (site.directory / "r1/state").exists(), what="a router that knows the mode")
     # Both dial in plain text after this.
@@ -246,7 +246,7 @@ def test_a_cluster_that_was_opened_can_be_closed_again(site):
         process.wait()
     site.start_node()
     site.start("kvrouter", "router/r1", "--listen-resp", address(), "--controllers", site.address)
-    wait_for(lambda: site.ask("table", "create", "served", "--if-missing"), what="a node that serves")
+    wait_for(lambda: site.ask("table", "create", "served", "--if-not-exists"), what="a node that serves")
     site.ask("security", "accept")
     wait_for(lambda: site.ask("security", "require", "--yes"), what="daemons that prove who they are")
     assert site.ask("security", "status")["mode"] == "require"

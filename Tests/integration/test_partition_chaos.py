@@ -21,7 +21,7 @@ class ChaosNetwork(ControllerNetwork, Chaotic):
     SPARES = ("node-5", "node-6")
 
     def known_to_nodes(self):
-        return self.json("recover", "--dry-run", "--nodes", self.addresses("node"),
+        return self.json("metadata", "recover", "--dry-run", "--nodes", self.addresses("node"),
                          "--into", self.directory / "recovered", "--name", NAMES[0], "--peers",
                          ",".join(f"{name}={self.address(name)}" for name in NAMES))
 

@@ -283,7 +283,7 @@ def test_a_follower_that_its_leader_cannot_reach_is_replaced(spared_network, rec
         def is_declared():
             findings = network.json("doctor")["findings"]
             codes.extend(one["code"] for one in findings if one["code"] == "RK012")
-            return codes or "lags: it is" in network.kvctl("why", "node", lost).stdout
+            return codes or "lags: it is" in network.kvctl("cluster", "why", "node", lost).stdout
 
         wait_for(is_declared, 40, "the declaration")
         declared = time.monotonic()
@@ -298,7 +298,7 @@ def test_a_follower_that_its_leader_cannot_reach_is_replaced(spared_network, rec
         wait_for(lambda: workload.succeeded() >= goal, 30, "service after healing")
         network.wait_until_caught_up()
     workload.check()
-    why = network.kvctl("why", "node", lost).stdout
+    why = network.kvctl("cluster", "why", "node", lost).stdout
     assert re.search(rf"the replica of group \d+ on {lost} lags: it is [\d,]+ entries behind its "
                      r"leader and received nothing for \d+ s", why), why
 
@@ -318,7 +318,7 @@ def test_what_a_revived_group_lacks_is_kept_until_it_is_released(halved_network)
     for one in ("controller-1", "router-1", left):
         for other in (*lost, "router-2"):
             network.cut_both(one, other)
-    revive = ("group", "revive", group["id"], "--yes", "--wait")
+    revive = ("group", "unsafe-recover", group["id"], "--yes", "--wait")
     wait_for(lambda: network.kvctl(*revive).returncode == 0, what="the revival")
     there.hset("t", "k", "there")
     assert here.hget("t", "k") == b"before"

@@ -22,7 +22,7 @@ def test_repair_waits_for_a_stopped_node_until_writes_need_it(tmp_path):
         [finding] = wait_for(lambda: findings(cluster, "RK032"), 30, "the grace period")
         assert re.search(r"node-2 was stopped cleanly; .* within 2\d\d s", finding["text"])
         for subject in (("node", "node-2"), ("group", "1")):
-            wait_for(lambda subject=subject: "was stopped cleanly" in cluster.kvctl("why", *subject).stdout, what="the event")
+            wait_for(lambda subject=subject: "was stopped cleanly" in cluster.kvctl("cluster", "why", *subject).stdout, what="the event")
         assert cluster.json("ops", "list")["operations"] == []
 
         # One refusal is enough, and only its own group is repaired.

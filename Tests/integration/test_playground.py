@@ -91,7 +91,7 @@ def test_status_of_a_healthy_cluster(fresh_cluster):
     assert text.stdout.startswith("healthy: 4 nodes (1 spare), 2 groups")
     status = cluster.json("status")
     assert status["verdict"] == "healthy" and status["findings"] == []
-    nodes = {node["name"]: node for node in cluster.json("nodes")["nodes"]}
+    nodes = {node["name"]: node for node in cluster.json("node", "list")["nodes"]}
     assert nodes["node-4"]["state"] == "spare"
     assert all(nodes[f"node-{number}"]["state"] == "up" for number in (1, 2, 3))
     for node in nodes.values():
@@ -112,7 +112,7 @@ def test_tables_by_kvctl(cluster):
     assert created.returncode == 0, created.stderr
     again = cluster.kvctl("table", "create", "logs")
     assert again.returncode == 7 and "logs" in again.stderr
-    shards = cluster.json("shards", "logs")["shards"]
+    shards = cluster.json("shard", "list", "logs")["shards"]
     assert [(shard["start"], shard["end"]) for shard in shards] == [
         ("", "g"), ("g", "p"), ("p", None)]
     for shard in shards:
@@ -125,7 +125,7 @@ def test_tables_by_kvctl(cluster):
     assert {"logs", "hashed"} <= names
     for number in range(50):
         assert cluster.redis().hset("hashed", f"k{number:02}", number) == 1
-    listed = [record["key"] for record in cluster.json("list", "hashed", "--all")["records"]]
+    listed = [record["key"] for record in cluster.json("record", "list", "hashed", "--all")["records"]]
     assert listed == [f"k{number:02}" for number in range(50)]
     refused = cluster.kvctl("table", "drop", "logs")
     assert refused.returncode == 7 and "--yes" in refused.stderr
@@ -136,32 +136,32 @@ def test_tables_by_kvctl(cluster):
 
 
 def test_records_by_kvctl(cluster):
-    put = cluster.json("put", "records", "A", "120")
-    got = cluster.json("get", "records", "A")
+    put = cluster.json("record", "put", "records", "A", "120")
+    got = cluster.json("record", "get", "records", "A")
     assert got == {"key": "A", "value": "120", "sequencer": put["sequencer"]}
-    assert cluster.kvctl("get", "records", "A").stdout == "120\n"
-    changed = cluster.json("put", "records", "A", "121", "--if", put["sequencer"])
+    assert cluster.kvctl("record", "get", "records", "A").stdout == "120\n"
+    changed = cluster.json("record", "put", "records", "A", "121", "--if", put["sequencer"])
     assert changed["sequencer"] > put["sequencer"]
-    stale = cluster.kvctl("put", "records", "A", "122", "--if", put["sequencer"])
+    stale = cluster.kvctl("record", "put", "records", "A", "122", "--if", put["sequencer"])
     assert stale.returncode == 7, stale.stderr
-    assert cluster.kvctl("put", "records", "A", "1", "--if", "0").returncode == 7
+    assert cluster.kvctl("record", "put", "records", "A", "1", "--if", "0").returncode == 7
     text = "two\nlines"
-    assert cluster.kvctl("put", "records", "B", "-", input=text).returncode == 0
-    assert cluster.kvctl("get", "records", "B", "--raw").stdout == text
-    assert cluster.json("del", "records", "A") == {"deleted": True}
-    assert cluster.json("del", "records", "A") == {"deleted": False}
-    assert cluster.kvctl("get", "records", "A").returncode == 1
+    assert cluster.kvctl("record", "put", "records", "B", "-", input=text).returncode == 0
+    assert cluster.kvctl("record", "get", "records", "B", "--raw").stdout == text
+    assert cluster.json("record", "delete", "records", "A") == {"deleted": True}
+    assert cluster.json("record", "delete", "records", "A") == {"deleted": False}
+    assert cluster.kvctl("record", "get", "records", "A").returncode == 1
 
 
 def test_list_in_pages(cluster):
     client = cluster.redis()
     client.execute_command("KV.CREATE", "paged")
     client.hset("paged", mapping={f"{number:05}": "x" for number in range(1200)})
-    everything = cluster.json("list", "paged", "--all")
+    everything = cluster.json("record", "list", "paged", "--all")
     assert [record["key"] for record in everything["records"]] == [
         f"{number:05}" for number in range(1200)]
     assert everything["more"] is False
-    part = cluster.json("list", "paged", "--from", "00010", "--to", "00020", "--limit", "3")
+    part = cluster.json("record", "list", "paged", "--from", "00010", "--to", "00020", "--limit", "3")
     assert [record["key"] for record in part["records"]] == ["00010", "00011", "00012"]
     assert part["more"] is True
 
@@ -279,7 +279,7 @@ def test_a_daemon_is_there_until_its_last_thread_has_ended(fresh_cluster, comman
 
 @pytest.mark.parametrize("command", [
     ("playground", "up", "--detach"), ("playground", "down", "--wipe", "--yes"), ("playground", "status"),
-    ("playground", "start", "node-1"), ("status",), ("get", "table", "key")], ids=" ".join)
+    ("playground", "start", "node-1"), ("status",), ("record", "get", "table", "key")], ids=" ".join)
 def test_files_of_a_later_version_are_refused(tmp_path, command):
     files = {tmp_path / name: '{"version": 3, "unheard": []}'
              for name in ("playground.json", "playground-state.json")}
@@ -295,7 +295,7 @@ def test_zones_and_nodes_that_come_later(tmp_path):
     one = Cluster(tmp_path / "one", "--zones", "3")
 
     def zones():
-        return {node["name"]: node["zone"] for node in one.json("nodes")["nodes"]}
+        return {node["name"]: node["zone"] for node in one.json("node", "list")["nodes"]}
     try:
         one.up()
         assert zones() == {"node-1": "zone-1", "node-2": "zone-2", "node-3": "zone-3", "node-4": "zone-1"}
@@ -417,7 +417,7 @@ def test_unreachable_cluster_exits_3():
 def test_timeout_exits_6(fresh_cluster):
     fresh_cluster.pause("controller-1")
     try:
-        result = fresh_cluster.kvctl("nodes", "--request-timeout", "300ms")
+        result = fresh_cluster.kvctl("node", "list", "--request-timeout", "300ms")
         assert result.returncode == 6, result.stderr
     finally:
         fresh_cluster.resume("controller-1")

@@ -55,12 +55,12 @@ def test_a_pasted_undo_splits_at_the_same_key(cluster, tmp_path, seed):
     key = b"-" * (seed % 2) + b"".join(source.sample(parts, len(parts)))
 
     def shards():
-        return json.loads(kvctl(cluster, "shards", "-o", "json", "--", table))["shards"]
+        return json.loads(kvctl(cluster, "shard", "list", "-o", "json", "--", table))["shards"]
     kvctl(cluster, "table", "create", "--", table)
     kvctl(cluster, "split", "--at", "".join(f"\\x{byte:02X}" for byte in key), "--to", "none", "--wait", "--", table)
     lower, upper = shards()
     for shell in SHELLS:
-        line = re.search("to undo: (.*)", kvctl(cluster, "merge", lower["id"], "--wait"))[1]
+        line = re.search("to undo: (.*)", kvctl(cluster, "shard", "merge", lower["id"], "--wait"))[1]
         assert len(shards()) == 1
         paste(cluster, shell, line.replace("kvctl split", "kvctl split --wait", 1), tmp_path)
         assert [shard["start"] for shard in shards()] == ["", upper["start"]], (shell, line)
@@ -96,24 +96,24 @@ def test_bash_completes_names_as_single_words(cluster, tmp_path):
 
 
 def test_messages_carry_no_control_characters(cluster):
-    refusal = cluster.kvctl("drain", f"n{CONTROLS}\nforged").stderr
-    wait_for(lambda: "forged" in kvctl(cluster, "why"), what="the refusal in the log")
-    for shown in (refusal, kvctl(cluster, "why"), on_terminal(cluster, "why")):
+    refusal = cluster.kvctl("node", "drain", f"n{CONTROLS}\nforged").stderr
+    wait_for(lambda: "forged" in kvctl(cluster, "cluster", "why"), what="the refusal in the log")
+    for shown in (refusal, kvctl(cluster, "cluster", "why"), on_terminal(cluster, "cluster", "why")):
         assert r"\x1B[2J\x1B[31m" in shown and not re.search("[\x1b\x07\r\x7f\x9b\u202e]", shown), shown
-    assert "\nforged" not in kvctl(cluster, "why")
-    assert "\x1b[32mup\x1b[0m" in on_terminal(cluster, "nodes")
+    assert "\nforged" not in kvctl(cluster, "cluster", "why")
+    assert "\x1b[32mup\x1b[0m" in on_terminal(cluster, "node", "list")
 
 
 def test_values_are_filtered_only_on_a_terminal(cluster):
     kvctl(cluster, "table", "create", "values")
-    kvctl(cluster, "put", "values", "k", CONTROLS)
-    assert cluster.json("get", "values", "k")["value"] == CONTROLS
-    for words in (["get", "values", "k"], ["list", "values"]):
+    kvctl(cluster, "record", "put", "values", "k", CONTROLS)
+    assert cluster.json("record", "get", "values", "k")["value"] == CONTROLS
+    for words in (["record", "get", "values", "k"], ["record", "list", "values"]):
         assert CONTROLS.encode() in subprocess.check_output([BINARIES / "kvctl", *words, "--dir", cluster.directory])
         shown = on_terminal(cluster, *words)
         assert r"\x1B[2J" in shown and "\x1b[2J" not in shown, shown
     # An export encodes ASCII controls itself.
-    kvctl(cluster, "put", "values", "k", "a\u202eb")
-    export = ("export", "values", "--format", "csv")
+    kvctl(cluster, "record", "put", "values", "k", "a\u202eb")
+    export = ("table", "export", "values", "--format", "csv")
     assert "a\u202eb" in kvctl(cluster, *export)
     assert r"a\u202eb" in on_terminal(cluster, *export)

@@ -114,7 +114,7 @@ def test_subscribers_stay_when_the_hub_changes(own_cluster, change):
         group = cluster.group_of("_keys")
         if change == "transfer":
             successor = next(node["name"] for node in cluster.info["nodes"] if node["name"] != group["leader"])
-            do(cluster, "transfer", str(group["id"]), successor)
+            do(cluster, "group", "transfer-leader", str(group["id"]), successor)
         else:
             cluster.kill(group["leader"], signal_number=signal.SIGKILL if change == "kill" else signal.SIGTERM)
         assert cluster.redis().publish("a", "after") == 2

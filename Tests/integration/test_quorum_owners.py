@@ -35,11 +35,11 @@ def test_owners_change_under_load(four_nodes):
         assert made.returncode == 0, made.stderr
     with Workload(cluster, "register", keys=6) as workload, Inserts(cluster, "inserts") as inserts:
         wait_for_progress(workload, inserts)
-        drained = cluster.kvctl("drain", "node-1", "--wait")
+        drained = cluster.kvctl("node", "drain", "node-1", "--wait")
         assert drained.returncode == 0, drained.stderr
         assert not any("node-1" in group for group in owners(cluster))
         wait_for_progress(workload, inserts)
-        cluster.kvctl("drain", "node-1", "--end")
+        cluster.kvctl("node", "drain", "node-1", "--end")
         cluster.kill("node-2")
         wait_for(lambda: not any("node-2" in group for group in owners(cluster)), 90,
                  "others have taken over from node-2")
@@ -60,11 +60,11 @@ def test_what_operators_are_told(cluster):
     refused = cluster.kvctl("table", "create", "t", "--consistency", "quorum", "--write", "1")
     assert refused.returncode == 2 and "may not overlap" in refused.stderr
     assert cluster.kvctl("table", "create", "led").returncode == 0
-    refused = cluster.kvctl("table", "create", "led", "--if-missing", "--consistency", "quorum")
+    refused = cluster.kvctl("table", "create", "led", "--if-not-exists", "--consistency", "quorum")
     assert refused.returncode == 7 and "is not a quorum table: it already existed" in refused.stderr
     assert "drop" not in refused.stderr
     shard = cluster.json("table", "describe", "loose")["shards"][0]["id"]
-    refused = cluster.kvctl("move", str(shard))
+    refused = cluster.kvctl("shard", "move", str(shard))
     assert refused.returncode == 7 and "belongs to a quorum table" in refused.stderr
     assert cluster.kvctl("table", "drop", "loose", "--yes").returncode == 0
 
@@ -85,22 +85,22 @@ def test_a_group_goes_on_without_owners_that_are_lost_for_good(five_nodes):
     lost = [one["node"] for one in group["replicas"] if one["role"] == "owner"][:2]
     bereft = [str(group["id"]) for group in cluster.groups() if group.get("leaderless")
               and set(lost) <= {one["node"] for one in group["replicas"] if one["role"] == "owner"}]
-    early = cluster.kvctl("group", "revive", bereft[0], "--dry-run")
+    early = cluster.kvctl("group", "unsafe-recover", bereft[0], "--dry-run")
     assert early.returncode == 7 and "nothing is lost" in early.stderr, early.stderr
     cluster.kill(*lost)
     wait_for(lambda: f"kvctl group unsafe-recover {bereft[0]}" in cluster.kvctl("doctor").stdout, what="the way out")
     assert not next(one for one in cluster.groups() if str(one["id"]) == bereft[0])["served"]
 
     def plan():
-        return cluster.kvctl("group", "revive", bereft[0], "--dry-run")
+        return cluster.kvctl("group", "unsafe-recover", bereft[0], "--dry-run")
 
     wait_for(lambda: plan().returncode == 0, what="nodes that are taken for lost")
     assert "had are lost in the tables q" in plan().stdout
     # Nobody is there to say yes.
-    refused = cluster.kvctl("group", "revive", bereft[0])
+    refused = cluster.kvctl("group", "unsafe-recover", bereft[0])
     assert refused.returncode == 7 and "--yes" in refused.stderr, refused
     for one in bereft:
-        revived = cluster.kvctl("group", "revive", one, "--yes", "--wait")
+        revived = cluster.kvctl("group", "unsafe-recover", one, "--yes", "--wait")
         assert revived.returncode == 0, revived.stderr
     # All owners had all of it, so the one that is left has it.
     wait_for(lambda: cluster.redis().hgetall("q") == {
@@ -110,9 +110,9 @@ def test_a_group_goes_on_without_owners_that_are_lost_for_good(five_nodes):
              "three owners of each group on the nodes that are left")
     assert cluster.redis().hget("q", "k0") == b"after"
     assert {"type": "quorumRecovered", "fields": {"group": int(bereft[0]), "left": 1, "wanted": 3, "isQuorumTable": True}} in [
-            event for entry in cluster.json("story")["entries"] for event in entry["events"]]
+            event for entry in cluster.json("cluster", "events")["entries"] for event in entry["events"]]
     assert any(one["verb"] == "group.revive" and one["outcome"] == "done"
-               for one in cluster.json("audit")["commands"])
+               for one in cluster.json("audit", "list")["commands"])
 
     # What the lost ones have may be nowhere else.
     for node in lost:

@@ -35,7 +35,7 @@ def cluster(tmp_path):
     try:
         cluster.up()
         cluster.wait_until_risen()
-        wait_for(lambda: len(cluster.json("nodes")["nodes"]) == 5, what="all nodes")
+        wait_for(lambda: len(cluster.json("node", "list")["nodes"]) == 5, what="all nodes")
         for rule in ("repair", "rebalance"):
             assert cluster.kvctl("config", "set", rule, "off").returncode == 0
         yield cluster

@@ -22,7 +22,7 @@ def succeed(cluster, *words):
 
 
 def shards(cluster, table):
-    return sorted(cluster.json("shards", table)["shards"], key=lambda shard: shard["start"])
+    return sorted(cluster.json("shard", "list", table)["shards"], key=lambda shard: shard["start"])
 
 
 def reconciliation(cluster):
@@ -50,21 +50,21 @@ def test_what_the_last_replica_has_is_served(cluster):
     assert left["group"] != right["group"]
     cluster.wait_until_equal()
     cluster.kill("node-3")
-    wait_for(lambda: succeed(cluster, "put", "made", "k", "v"), 60)
+    wait_for(lambda: succeed(cluster, "record", "put", "made", "k", "v"), 60)
     for key in "me":
         succeed(cluster, "split", "cut", "--at", key, "--to", "none", "--wait")
     moved, = shards(cluster, "moved")
-    succeed(cluster, "move", moved["id"], "--to", 3 - moved["group"], "--wait")
-    succeed(cluster, "merge", left["id"], "--wait")
+    succeed(cluster, "shard", "move", moved["id"], "--to", 3 - moved["group"], "--wait")
+    succeed(cluster, "shard", "merge", left["id"], "--wait")
     succeed(cluster, "table", "drop", "dropped", "--yes")
     wait_for(lambda: not any("formerCopy" in one for one in cluster.json("ops", "list")["operations"]), 60, "the end of former copies")
     cluster.kill("node-1", "node-2")
     cluster.kvctl("playground", "start", "node-3", "--timeout", "1s")
 
-    wait_for(lambda: succeed(cluster, "group", "revive", "1", "--yes", "--wait"), 60)
+    wait_for(lambda: succeed(cluster, "group", "unsafe-recover", "1", "--yes", "--wait"), 60)
     waits = f"operation {reconciliation(cluster)['id']} waits: group 2 has no serving leader"
     wait_for(lambda: waits in cluster.kvctl("doctor").stdout, 60, "the doctor's word")
-    wait_for(lambda: succeed(cluster, "group", "revive", "2", "--yes", "--wait"), 60)
+    wait_for(lambda: succeed(cluster, "group", "unsafe-recover", "2", "--yes", "--wait"), 60)
     wait_for(lambda: reconciliation(cluster)["finished"], 60, "the end of the reconciliation")
 
     assert reconciliation(cluster)["outcome"] == (
@@ -78,7 +78,7 @@ def test_what_the_last_replica_has_is_served(cluster):
     assert [shard["group"] for shard in shards(cluster, "moved")] == [moved["group"]]
     assert [shard["group"] for shard in shards(cluster, "joined")] == [left["group"], right["group"]]
     # Nothing of the past is in the way.
-    succeed(cluster, "move", moved["id"], "--to", 3 - moved["group"], "--wait")
+    succeed(cluster, "shard", "move", moved["id"], "--to", 3 - moved["group"], "--wait")
     assert client.hlen("moved") == len(RECORDS) + 3
 
 
@@ -88,7 +88,7 @@ def test_the_backup_has_what_a_revival_loses_and_does_not_bring_it_back(cluster)
     def stored():
         """A moment that can be restored."""
         moment = text(int(time.time() * 1000))
-        wait_for(lambda: succeed(cluster, "data-backup", "now"), 120)
+        wait_for(lambda: succeed(cluster, "backup", "now", "--scope", "data"), 120)
         return moment
 
     cluster.wait_until_risen()
@@ -100,14 +100,14 @@ def test_the_backup_has_what_a_revival_loses_and_does_not_bring_it_back(cluster)
     cluster.wait_until_equal()
     cluster.kill("node-3")
     moved, = shards(cluster, "moved")
-    wait_for(lambda: succeed(cluster, "put", "stays", "lost", "v"), 60)
-    succeed(cluster, "move", moved["id"], "--to", 3 - moved["group"], "--wait")
-    wait_for(lambda: succeed(cluster, "put", "moved", "lost", "v"), 60)
+    wait_for(lambda: succeed(cluster, "record", "put", "stays", "lost", "v"), 60)
+    succeed(cluster, "shard", "move", moved["id"], "--to", 3 - moved["group"], "--wait")
+    wait_for(lambda: succeed(cluster, "record", "put", "moved", "lost", "v"), 60)
     before = stored()
     cluster.kill("node-1", "node-2")
     cluster.kvctl("playground", "start", "node-3", "--timeout", "1s")
     for group in (1, 2):
-        wait_for(lambda: succeed(cluster, "group", "revive", group, "--yes", "--wait"), 60)  # noqa: B023
+        wait_for(lambda: succeed(cluster, "group", "unsafe-recover", group, "--yes", "--wait"), 60)  # noqa: B023
     wait_for(lambda: reconciliation(cluster)["finished"], 60, "the end of the reconciliation")
     for table in ("stays", "moved"):
         # The new log grows beyond the lost one.
@@ -118,7 +118,7 @@ def test_the_backup_has_what_a_revival_loses_and_does_not_bring_it_back(cluster)
 
     for table in ("stays", "moved"):
         for name, moment, more in (("before", before, {"lost": "v"}), ("after", after, {"new": "99"})):
-            succeed(cluster, "restore-table", table, "--at", moment, "--as", f"{table}-{name}", "--wait")
+            succeed(cluster, "table", "restore", table, "--at", moment, "--as", f"{table}-{name}", "--wait")
             assert client.hgetall(f"{table}-{name}") == RECORDS | more, (table, name)
 
 
@@ -134,16 +134,16 @@ def test_a_restore_fails_when_its_shards_may_be_lost(cluster):
     succeed(cluster, "table", "create", "t", "--partition", "hash", "--vranges", "64")
     client.hset("t", mapping=records)
     moment = text(int(time.time() * 1000))
-    wait_for(lambda: succeed(cluster, "data-backup", "now"), 120)
+    wait_for(lambda: succeed(cluster, "backup", "now", "--scope", "data"), 120)
     cluster.wait_until_equal()
     cluster.kill("node-3")
-    wait_for(lambda: succeed(cluster, "restore-table", "t", "--at", moment, "--as", "r", "--no-wait"), 60)
+    wait_for(lambda: succeed(cluster, "table", "restore", "t", "--at", moment, "--as", "r", "--no-wait"), 60)
     wait_for(lambda: any(shard["state"] == "active" for shard in shards(cluster, "r")), 60, "a whole shard")
     cluster.kill("node-1", "node-2")
     assert operation()["step"] == "copying"
     cluster.kvctl("playground", "start", "node-3", "--timeout", "1s")
     for group in (1, 2):
-        wait_for(lambda: succeed(cluster, "group", "revive", group, "--yes", "--wait"), 60)  # noqa: B023
+        wait_for(lambda: succeed(cluster, "group", "unsafe-recover", group, "--yes", "--wait"), 60)  # noqa: B023
     wait_for(lambda: operation()["finished"] and reconciliation(cluster)["finished"], 60, "the end of both")
     assert operation()["step"] == "failed" and "was recovered from quorum loss: restore the table again" in operation()["outcome"]
     wait_for(lambda: [table["name"] for table in cluster.json("table", "list")["tables"]] == ["t"], 60, "the end of the hidden table")
@@ -164,6 +164,6 @@ def test_a_replica_in_the_middle_of_a_snapshot_goes_on_with_what_it_had(cluster)
     cluster.kvctl("playground", "start", "node-3", "--timeout", "1s")
     wait_for(lambda: any(replica["state"] == "restoring" for replica in cluster.group_of("t")["replicas"]), 30, "a snapshot")
     cluster.kill("node-1", "node-2")
-    wait_for(lambda: "is aborting an incomplete snapshot" in cluster.kvctl("group", "revive", group, "--yes").stderr, 30, "the refusal")
-    wait_for(lambda: succeed(cluster, "group", "revive", group, "--yes", "--wait"), 60)
+    wait_for(lambda: "is aborting an incomplete snapshot" in cluster.kvctl("group", "unsafe-recover", group, "--yes").stderr, 30, "the refusal")
+    wait_for(lambda: succeed(cluster, "group", "unsafe-recover", group, "--yes", "--wait"), 60)
     assert client.hgetall("t") == {b"early": b"v"}

@@ -54,14 +54,14 @@ def test_both_of_two_writes_are_kept(client):
 def test_kvctl_shows_and_replaces_what_is_kept(cluster, client):
     client.execute_command("KV.CREATE", "kept-kvctl", "CONSISTENCY", "QUORUM", "CONFLICTS", "KEEP", "VRANGES", "2")
     for value in ("tea", "milk"):
-        cluster.json("put", "kept-kvctl", "k", value)
-    shown = cluster.kvctl("get", "kept-kvctl", "k")
+        cluster.json("record", "put", "kept-kvctl", "k", value)
+    shown = cluster.kvctl("record", "get", "kept-kvctl", "k")
     assert shown.returncode == 0 and sorted(shown.stdout.split()) == ["milk", "tea"], shown
-    cluster.json("put", "kept-kvctl", "k", "both", "--replaces", shown.stderr.split()[-1])
-    record = cluster.json("get", "kept-kvctl", "k")
+    cluster.json("record", "put", "kept-kvctl", "k", "both", "--replaces", shown.stderr.split()[-1])
+    record = cluster.json("record", "get", "kept-kvctl", "k")
     assert record["values"] == [{"value": "both"}]
-    assert cluster.json("del", "kept-kvctl", "k", "--replaces", record["context"]) == {"deleted": True}
-    assert cluster.kvctl("get", "kept-kvctl", "k").returncode == 1
+    assert cluster.json("record", "delete", "kept-kvctl", "k", "--replaces", record["context"]) == {"deleted": True}
+    assert cluster.kvctl("record", "get", "kept-kvctl", "k").returncode == 1
     client.delete("kept-kvctl")
 
 
@@ -75,11 +75,11 @@ def test_load_and_records_are_counted(cluster, client):
         for _ in range(200):
             client.hset("counted", "hot", "v")
             client.hget("counted", "hot")
-        return next((one for one in cluster.json("top", "--once", "--limit", "1000")["shards"]
+        return next((one for one in cluster.json("load", "top", "--once", "--limit", "1000")["shards"]
                      if one["table"] == "counted" and one.get("hottest") == "hot"), None)
     counted = wait_for(shard, 60, "the hot key")
     assert counted["reads"] > 0 and counted["writes"] > 0, counted
-    wait_for(lambda: sum(one.get("records") or 0 for one in cluster.json("shards", "counted")["shards"]) == 11, 60,
+    wait_for(lambda: sum(one.get("records") or 0 for one in cluster.json("shard", "list", "counted")["shards"]) == 11, 60,
              "records without the deleted ones")
     client.delete("counted")
 
@@ -94,16 +94,16 @@ def test_an_export_is_a_copy_to_come_back_to(cluster, client, tmp_path):
     before = client.hgetall("kept-copy")
     assert len(before) == 2_000
     file = tmp_path / "copy.jsonl.zst"
-    exported = cluster.kvctl("export", "kept-copy", file)
+    exported = cluster.kvctl("table", "export", "kept-copy", file)
     assert exported.returncode == 0 and exported.stdout.startswith("2,000 records"), exported
     assert cluster.kvctl("table", "drop", "kept-copy", "--yes").returncode == 0
     create("kept-copy")
-    imported = cluster.kvctl("import", "kept-copy", file)
+    imported = cluster.kvctl("table", "import", "kept-copy", file)
     assert imported.returncode == 0, imported.stderr
     assert client.hgetall("kept-copy") == before
     expiring = tmp_path / "expiring.csv"
     expiring.write_text("key,value,ends\nlasts,1,\nexpires,2,4102444800000\n")
-    refused = cluster.kvctl("import", "kept-copy", expiring, "--deadline", "ends")
+    refused = cluster.kvctl("table", "import", "kept-copy", expiring, "--ttl", "ends")
     assert refused.returncode == 7 and "line 3" in refused.stderr and client.hget("kept-copy", "lasts") is None, refused
 
 

@@ -69,7 +69,7 @@ def test_setting_listing_and_removing(cluster):
         assert result.returncode != 0 and cause in result.stderr, (words, result.stderr)
     kvctl(cluster, "quota remove --table later")
     assert "later" not in kvctl(cluster, "quota list").stdout
-    assert {"quota.set", "quota.remove"} <= {entry["verb"] for entry in cluster.json("audit")["commands"]}
+    assert {"quota.set", "quota.remove"} <= {entry["verb"] for entry in cluster.json("audit", "list")["commands"]}
 
 
 def test_refused_commands_have_no_effect(cluster):
@@ -127,9 +127,9 @@ def test_every_kind_of_read_is_charged_and_a_drop_keeps_the_debt(cluster, name, 
         # A transaction needs its tables in one group.
         client.execute_command("KV.CREATE", "first", "IFMISSING")
         client.hset("first", "k", 1)
-        first, second = (cluster.json("shards", table)["shards"][0] for table in ("first", name))
+        first, second = (cluster.json("shard", "list", table)["shards"][0] for table in ("first", name))
         if first["group"] != second["group"]:
-            kvctl(cluster, f"move {first['id']} --to {second['group']}")
+            kvctl(cluster, f"shard move {first['id']} --to {second['group']}")
     limit(cluster, "table", name, "bytes", 10)
     reply = send(client, *commands)[-1]
     assert not isinstance(reply, Exception), reply
@@ -157,8 +157,8 @@ def test_pipelines_overshoot_by_one_reply_per_connection(cluster):
         replies = send(client, "MULTI", "HGET piped k", invalid, "HGET piped k", "EXEC")
         assert isinstance(replies[-1], redis.exceptions.ExecAbortError), replies
     kvctl(cluster, "quota remove --table piped")
-    for verb in ("why", "story"):
-        text = " ".join(kvctl(cluster, f"{verb} table piped").stdout.split())
+    for verb in ("why", "events"):
+        text = " ".join(kvctl(cluster, f"cluster {verb} table piped").stdout.split())
         assert "limited table piped to 100 bytes/s" in text and "removed the quota of table piped" in text, text
 
 
@@ -183,8 +183,8 @@ def test_import_and_export_slow_down(cluster):
     kvctl(cluster, "table create files")
     limit(cluster, "table", "files", "requests", 200)
     rows = "".join(f"k{number % 510:03},{number}\n" for number in range(700))
-    assert "slowing down" in kvctl(cluster, "import files -", input="key,value\n" + rows).stderr
-    exported = kvctl(cluster, "export files --deadline until").stdout.splitlines()
+    assert "slowing down" in kvctl(cluster, "table import files -", input="key,value\n" + rows).stderr
+    exported = kvctl(cluster, "table export files --ttl until").stdout.splitlines()
     assert exported[1:] == sorted(f"k{number % 510:03},{number}," for number in range(190, 700))
 
 

@@ -1,4 +1,4 @@
-"""`kvctl rebalance`: an operator has the cluster evened out."""
+"""`kvctl cluster rebalance`: an operator has the cluster evened out."""
 
 import json
 
@@ -27,7 +27,7 @@ def do(cluster, *words):
 
 
 def replicas(cluster):
-    return [node["replicas"] for node in cluster.json("nodes")["nodes"]]
+    return [node["replicas"] for node in cluster.json("node", "list")["nodes"]]
 
 
 @pytest.mark.extended
@@ -35,19 +35,19 @@ def test_a_node_is_filled_while_requests_go_on(lopsided):
     cluster = lopsided
     assert replicas(cluster) == [4, 4, 4, 0]
     create(cluster, "table")
-    plan = json.loads(do(cluster, "rebalance", "--dry-run", "-o", "json"))
+    plan = json.loads(do(cluster, "cluster", "rebalance", "--dry-run", "-o", "json"))
     assert [one["before"]["replicas"] for one in plan["nodes"]] == [4, 4, 4, 0]
     assert [one["after"]["replicas"] for one in plan["nodes"]] == [3, 3, 3, 3]
     assert "moves to node-4" in plan["steps"][0], plan
-    assert "REPLICAS" in do(cluster, "rebalance", "--dry-run")
+    assert "REPLICAS" in do(cluster, "cluster", "rebalance", "--dry-run")
     assert cluster.json("ops", "list")["operations"] == []
     with Workload(cluster, "table", keys=24) as workload:
         wait_for_progress(workload)
         # Otherwise the operation may end before the next command.
         cluster.pause("node-4")
         try:
-            operation = json.loads(do(cluster, "rebalance", "--no-wait", "-o", "json"))["id"]
-            again = cluster.kvctl("rebalance")
+            operation = json.loads(do(cluster, "cluster", "rebalance", "--no-wait", "-o", "json"))["id"]
+            again = cluster.kvctl("cluster", "rebalance")
         finally:
             cluster.resume("node-4")
         assert again.returncode == 7 and f"kvctl ops cancel {operation}" in again.stderr
@@ -60,7 +60,7 @@ def test_a_node_is_filled_while_requests_go_on(lopsided):
     workload.check()
     assert end["step"] == "done" and "now: 3 replicas" in end["outcome"], end
     assert replicas(cluster) == [3, 3, 3, 3]
-    refused = cluster.kvctl("rebalance")
+    refused = cluster.kvctl("cluster", "rebalance")
     assert refused.returncode == 7
     assert "nothing to rebalance: 3 replicas" in refused.stderr
     cluster.wait_until_equal()
@@ -72,7 +72,7 @@ def test_it_is_paused_and_stopped_between_steps(lopsided):
     # Else steps without records are quicker than the next command.
     cluster.pause("node-4")
     try:
-        operation = json.loads(do(cluster, "rebalance", "--no-wait", "-o", "json"))["id"]
+        operation = json.loads(do(cluster, "cluster", "rebalance", "--no-wait", "-o", "json"))["id"]
         do(cluster, "ops", "pause", operation)
     finally:
         cluster.resume("node-4")

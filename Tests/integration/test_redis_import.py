@@ -55,7 +55,7 @@ def source(port, database=1):
 
 
 def load(cluster, port, *flags, path="", code=0):
-    result = cluster.kvctl("import", "--from", f"redis://127.0.0.1:{port}{path}", *flags, "-o", "json")
+    result = cluster.kvctl("database", "import", "--from", f"redis://127.0.0.1:{port}{path}", *flags, "-o", "json")
     assert result.returncode == code, result
     return json.loads(result.stdout)
 
@@ -126,7 +126,7 @@ def test_all_databases_are_copied_and_the_source_is_unchanged(cluster, port):
     for number, expected in before.items():
         assert_equal(cluster.redis(db=number), expected)
     assert source(port).info("persistence")["rdb_changes_since_last_save"] == changes
-    assert cluster.kvctl("import", "--from", f"redis://127.0.0.1:{port}", "--database", 1).returncode == REFUSED
+    assert cluster.kvctl("database", "import", "--from", f"redis://127.0.0.1:{port}", "--database", 1).returncode == REFUSED
 
 
 @pytest.mark.parametrize("target", [0, 1, SHARDED])
@@ -168,7 +168,7 @@ def test_existing_keys_are_kept_and_reported_as_different(cluster, port):
     [done] = load(cluster, port, code=FAILURE)["databases"]
     assert counts(done) == {"created": 1, "kept": 4} and done["verified"] == 2 and client.get("value") == b"2"
     assert findings(done["mismatches"]) == [(name, name) for name in ("ttl", "type", "value")]
-    result = cluster.kvctl("import", "--from", f"redis://127.0.0.1:{port}")
+    result = cluster.kvctl("database", "import", "--from", f"redis://127.0.0.1:{port}")
     assert "'value'" in result.stdout and "writers" in result.stderr, result
     assert load(cluster, port, "--replace")["databases"][0]["verified"] == 5 and client.exists("own")
 
@@ -236,7 +236,7 @@ def test_passwords_are_used_and_never_shown(cluster, port, tmp_path):
         (USAGE, f"redis://:{PASSWORD}%@{address}", [], ""),
         (USAGE, f"http://:{PASSWORD}@{address}", [], ""),
     ]:
-        result = cluster.kvctl("import", "--from", url, *flags, env={"KVCTL_SOURCE_PASSWORD": variable})
+        result = cluster.kvctl("database", "import", "--from", url, *flags, env={"KVCTL_SOURCE_PASSWORD": variable})
         assert result.returncode == code and "w:rd" not in result.stdout + result.stderr, result
 
 
@@ -249,7 +249,7 @@ def test_tls(cluster, tmp_path):
     with redis_server(tmp_path, "--tls-port", secure, "--tls-cert-file", certificate, "--tls-key-file", key,
                       "--tls-ca-cert-file", certificate) as port:
         source(port).set("k", 1)
-        words = ("import", "--from", f"rediss://127.0.0.1:{secure}", "--from-cert", certificate, "--from-key", key)
+        words = ("database", "import", "--from", f"rediss://127.0.0.1:{secure}", "--from-cert", certificate, "--from-key", key)
         assert cluster.kvctl(*words, "--from-ca", tmp_path / "other.pem").returncode == UNAUTHENTICATED
         assert cluster.kvctl(*words, "--from-ca", certificate).returncode == 0
     assert cluster.redis(db=1).get("k") == b"1"
@@ -257,9 +257,11 @@ def test_tls(cluster, tmp_path):
 
 def test_the_two_forms_of_import_do_not_mix(cluster, port):
     url = f"redis://127.0.0.1:{port}"
-    for words in ([], ["t"], ["t", "f.csv", "--replace"], ["t", "--from", url], ["--from", url, "--trim"]):
-        assert cluster.kvctl("import", *words).returncode == USAGE, words
-    assert cluster.kvctl("import", "--from", f"redis://127.0.0.1:{cluster.resp_port}/0").returncode == REFUSED
+    for words in ([], ["t"], ["t", "f.csv", "--replace"], ["t", "--from", url], ["--from", url]):
+        assert cluster.kvctl("table", "import", *words).returncode == USAGE, words
+    for words in ([], ["t", "--from", url], ["--from", url, "--trim"]):
+        assert cluster.kvctl("database", "import", *words).returncode == USAGE, words
+    assert cluster.kvctl("database", "import", "--from", f"redis://127.0.0.1:{cluster.resp_port}/0").returncode == REFUSED
 
 
 def test_collections_are_exported_and_imported(cluster, tmp_path):

@@ -383,15 +383,13 @@ def test_kv_list_goes_on_behind_long_keys(client, table):
     assert found == keys
 
 
-def test_the_longest_keys_are_listed_and_scanned(upgraded_cluster):
-    client = upgraded_cluster.redis(60)
+def test_the_longest_keys_are_listed_and_scanned(fresh_cluster):
+    client = fresh_cluster.redis(60)
+    client.execute_command("KV.CREATE", "long")
     start = b"k" * ((1 << 20) - 1)
     keys = [b"a", start + b"a", start + b"b", start + b"c", b"z"]
     for key in keys:
         client.hset("long", key, "v")
-    assert error_of(lambda: client.hkeys("long")).startswith("TOOLARGE ")
-    wait_for(lambda: upgraded_cluster.kvctl("upgrade", "finish", "--yes").returncode == 0, what="the next level")
-    wait_for(lambda: client.hkeys("long"), 10, "the next level at the router")
     assert client.hkeys("long") == keys and client.hlen("long") == len(keys)
     for count in (1, 10):
         assert [key for key, _ in client.hscan_iter("long", count=count)] == keys
@@ -431,7 +429,7 @@ def test_a_transaction_ends_as_in_redis(cluster, ending):
 # Connections
 
 
-#: Those of format version 6. Words with a colon are keys or channels. Each form gets exactly one reply.
+#: Those of collections, scripts and pub/sub. Words with a colon are keys or channels. Each form gets exactly one reply.
 NEWER_FORMS = """
 RPUSH l:1 1 2 3 4 5 6 7 8 9 10 11 12 13 14|LPUSH l:1 0|LPUSHX l:1 0|RPUSHX l:1 0|LLEN l:1|LINDEX l:1 -1|LRANGE l:1 0 -1
 LPOS l:1 1|LPOS l:1 1 RANK -1 COUNT 2 MAXLEN 50|LSET l:1 0 7|LINSERT l:1 BEFORE 2 8|LREM l:1 1 8|LTRIM l:1 0 50

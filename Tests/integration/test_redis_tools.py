@@ -155,8 +155,8 @@ def test_redis_py_reads_every_answer(client, table):
     info = client.info("all")
     assert info["loading"] == 0 and info["maxmemory_policy"] == "noeviction"
     assert info["total_net_input_bytes"] > 0 and info["used_cpu_user"] >= 0
-    assert info["cmdstat_put"]["calls"] > 0 and info["cluster_enabled"] == 0
-    assert len(info["run_id"]) == 40 and "cmdstat_put" not in client.info()
+    assert info["cmdstat_role"]["calls"] > 0 and "cmdstat_other" not in info and info["cluster_enabled"] == 0
+    assert len(info["run_id"]) == 40 and "cmdstat_role" not in client.info()
 
 
 def test_asyncio_connects(cluster):

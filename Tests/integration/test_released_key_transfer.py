@@ -1,15 +1,13 @@
-"""kvctl 0.4 exports and imports the keys of a cluster of this release."""
+"""The kvctl of the latest release exports and imports the keys of a cluster of this release."""
 
 import json
 
-import pytest
 from conftest import run
 
 
-@pytest.mark.parametrize("released", ["0.4"], indirect=True)
-def test_released_kvctl_keeps_the_types_of_keys(cluster, released, tmp_path):
+def test_released_kvctl_keeps_the_types_of_keys(cluster, latest_release, tmp_path):
     def old_kvctl(*arguments):
-        result = run("kvctl", *arguments, "--dir", cluster.directory, binaries=released / "programs")
+        result = run("kvctl", *arguments, "--dir", cluster.directory, binaries=latest_release / "programs")
         assert result.returncode == 0, result.stderr
 
     client = cluster.redis(timeout=60)

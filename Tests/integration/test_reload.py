@@ -165,28 +165,14 @@ def test_a_node_tells_slow_requests_and_makes_its_engines_durable(reloadable):
     wait_for(has_effect, what="slow requests and checkpoints")
 
 
-def test_a_node_stays_in_a_zone_of_the_first_release(reloadable):
-    """Which took remarks for a part of its name."""
-    cluster = reloadable(kvnode='zone = "rack #1"\n')
-    cluster.wait_until_healthy()
-    node = cluster.info["nodes"][0]["name"]
-    assert cluster.kvctl("playground", "stop", node).returncode == 0
-    cluster.files["kvnode"].write_text("zone = rack #1\n")
-    cluster.start(node)
-    log = cluster.directory / "logs" / f"{node}.log"
-    wait_for(lambda: r'zone stays \"rack #1\"' in log.read_text(), what="the warning")
-    cluster.wait_until_healthy()
-    assert {one["zone"] for one in cluster.json("nodes")["nodes"]} == {"rack #1"}
-
-
 def test_a_copy_that_is_too_slow_is_made_faster(reloadable):
     cluster = reloadable(kvnode="[copy]\nrate = 4KiB\n")
     client = cluster.redis()
     client.execute_command("KV.CREATE", "t")
     client.hset("t", mapping={f"k{number:04}": "v" * 500 for number in range(2000)})
-    shard = cluster.json("shards", "t")["shards"][0]
+    shard = cluster.json("shard", "list", "t")["shards"][0]
     other = next(one["id"] for one in cluster.groups() if one["id"] != shard["group"])
-    begun = cluster.kvctl("move", shard["id"], "--to", other, "-o", "json")
+    begun = cluster.kvctl("shard", "move", shard["id"], "--to", other, "-o", "json")
     operation = json.loads(begun.stdout)["id"]
 
     def show():

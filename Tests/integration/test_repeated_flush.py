@@ -15,9 +15,9 @@ def test_the_point_between_two_flushes_names_the_earlier_one(cluster):
     client, flags = redis.Redis(host="127.0.0.1", port=cluster.resp_port, db=3), ("--database", "3")
     assert client.mset({"lost": "old", "rewritten": "old"}) and client.flushdb() and client.flushdb()
     refused = cluster.kvctl("keys", "restore", "*", *flags, "--before-flush")
-    earlier = [one["point"] for one in cluster.json("data-backup", "list")["deletions"]][1]
+    earlier = [one["point"] for one in cluster.json("backup", "points")["deletions"]][1]
     assert refused.returncode == REFUSED and f"--at {earlier}" in refused.stderr, refused
-    plan = do(cluster, "restore-table", "_db3", "--before-flush", "--as", "_db4", "--dry-run")
+    plan = do(cluster, "table", "restore", "_db3", "--before-flush", "--as", "_db4", "--dry-run")
     assert f"--at {earlier}" in plan.stderr, plan
     client.set("rewritten", "new")
     restored = do(cluster, "keys", "restore", "*", *flags, "--at", earlier)

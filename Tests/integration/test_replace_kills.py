@@ -39,7 +39,7 @@ def test_killed_during_the_copy_of_a_replace(cluster):
     cluster.wait_until_equal()
     # Only a leader serves reads, so this checks the new replica's copy.
     if cluster.group_of("table")["leader"] != "node-4":
-        transferred = cluster.kvctl("transfer", 1, "node-4", "--wait")
+        transferred = cluster.kvctl("group", "transfer-leader", 1, "node-4", "--wait")
         assert transferred.returncode == 0, transferred.stderr
     traffic.check()
     assert [key for key, value in bulk.items() if client.hget("bulk", key) != value] == []

@@ -243,7 +243,7 @@ def test_a_follower_that_is_cut_off_says_how_old_it_is(zoned_network):
     assert network.kvctl("config", "set", "rebalance", "off").returncode == 0
     group = network.group_of("t")
     if group["leader"] == "node-3":
-        assert network.kvctl("transfer", group["id"], "node-1").returncode == 0
+        assert network.kvctl("group", "transfer-leader", group["id"], "node-1").returncode == 0
         wait_for(lambda: network.group_of("t")["leader"] == "node-1", what="another leader")
     client = network.redis(timeout=20)
     with Counter(network, "t") as counter:

@@ -70,7 +70,7 @@ class Restored(Cluster):
             for command in commands)
 
     def rebuild(self, verb, *flags):
-        result = self.kvctl(verb, *flags, "-o", "json")
+        result = self.kvctl("metadata", verb, *flags, "-o", "json")
         return json.loads(result.stdout or "null"), result
 
     def settle(self):
@@ -108,8 +108,8 @@ def change_much(cluster):
     cluster.work("table", "drop", "doomed", "--yes")
     cluster.work("split", "first", "--at", "k00100", "--wait")
     cluster.fill("first", 200, 50)
-    shard = cluster.json("shards", "second")["shards"][0]
-    cluster.work("move", str(shard["id"]), "--wait")
+    shard = cluster.json("shard", "list", "second")["shards"][0]
+    cluster.work("shard", "move", str(shard["id"]), "--wait")
     cluster.work("split", "second", "--at", "k00050", "--wait")
     cluster.fill("second", 200, 50)
     node = next(r["node"] for r in cluster.groups()[0]["replicas"])
@@ -128,7 +128,7 @@ def before(cluster):
 def test_an_older_backup_and_the_groups_give_the_metadata_back(restored):
     cluster = restored
     cluster.work("config", "set", "moves.max", "3")
-    told = cluster.json("story", "--steps", "--since", "1h")["entries"]
+    told = cluster.json("cluster", "events", "--steps", "--since", "1h")["entries"]
     before(cluster)
     old = cluster.place.with_name("old")
     copy_backup(cluster.place, old)
@@ -136,9 +136,9 @@ def test_an_older_backup_and_the_groups_give_the_metadata_back(restored):
     for key in [key for key in cluster.acknowledged if key[0] == "doomed"]:
         del cluster.acknowledged[key]
     shards = {(s["table"], s["start"], s["end"], s["group"], s["epoch"])
-              for s in cluster.json("shards")["shards"]}
+              for s in cluster.json("shard", "list")["shards"]}
     groups = {g["id"]: sorted(r["replica"] for r in g["replicas"]) for g in cluster.groups()}
-    highest = max(s["id"] for s in cluster.json("shards")["shards"])
+    highest = max(s["id"] for s in cluster.json("shard", "list")["shards"])
 
     # Refused while a controller acts.
     found, result = cluster.rebuild("restore", "--from", str(old), "--dry-run")
@@ -170,23 +170,23 @@ def test_an_older_backup_and_the_groups_give_the_metadata_back(restored):
     cluster.settle()
     cluster.check_everything_is_there()
     assert {(s["table"], s["start"], s["end"], s["group"], s["epoch"])
-            for s in cluster.json("shards")["shards"]} == shards
+            for s in cluster.json("shard", "list")["shards"]} == shards
     assert {g["id"]: sorted(r["replica"] for r in g["replicas"])
             for g in cluster.groups()} == groups
 
     # The story comes back, decisions and commands, up to the backup; a comparison does not pass over what is missing.
-    story = cluster.json("story", "--steps", "--since", "1h")["entries"]
+    story = cluster.json("cluster", "events", "--steps", "--since", "1h")["entries"]
     kept = {(one["at"], one["kind"], one.get("command", {}).get("verb")) for one in story}
     assert {(one["at"], one["kind"], one.get("command", {}).get("verb")) for one in told} <= kept
     assert any(one["text"].startswith("moves.max is 3 now") for one in story)
-    assert [one["command"]["verb"] for one in cluster.json("story", "table", "doomed")["entries"] if "command" in one][-1] != "table.drop"
-    assert "restored" in cluster.json("story", "--compare", "1h")["limit"]
+    assert [one["command"]["verb"] for one in cluster.json("cluster", "events", "table", "doomed")["entries"] if "command" in one][-1] != "table.drop"
+    assert "restored" in cluster.json("cluster", "events", "--compare", "1h")["limit"]
 
     # And it goes on: new tables, splits, moves, under ids that were never there.
     create(cluster, "after")
     cluster.fill("after", 0, 20)
     cluster.work("split", "late", "--at", "k00025", "--wait")
-    assert max(s["id"] for s in cluster.json("shards")["shards"]) > highest + 1_000_000
+    assert max(s["id"] for s in cluster.json("shard", "list")["shards"]) > highest + 1_000_000
     cluster.check_everything_is_there()
     # The backup goes on behind the old one.
     wait_for(lambda: cluster.json("backup", "status")["lagSeconds"] == 0, 20, "a current backup")
@@ -201,7 +201,7 @@ def test_without_any_backup_the_nodes_give_the_metadata_back(restored):
     for key in [key for key in cluster.acknowledged if key[0] == "doomed"]:
         del cluster.acknowledged[key]
     shards = {(s["table"], s["start"], s["end"], s["group"], s["epoch"])
-              for s in cluster.json("shards")["shards"]}
+              for s in cluster.json("shard", "list")["shards"]}
     cluster.lose_controllers("controller-1")
     shutil.rmtree(cluster.place)
     lose_copies(cluster)
@@ -221,7 +221,7 @@ def test_without_any_backup_the_nodes_give_the_metadata_back(restored):
     cluster.settle()
     cluster.check_everything_is_there()
     assert {(s["table"], s["start"], s["end"], s["group"], s["epoch"])
-            for s in cluster.json("shards")["shards"]} == shards
+            for s in cluster.json("shard", "list")["shards"]} == shards
     # The default would delete what the operator had wanted to keep for longer.
     assert cluster.kvctl("config", "get", "data-backup.keep").stdout.strip() == "3650d"
     assert any("data-backup.keep" in finding["text"] for finding in found["findings"])
@@ -273,7 +273,7 @@ def test_three_controllers_are_lost_and_three_come_back(tmp_path):
         # By the flags of a cluster that is no playground.
         into = cluster.directory / NAMES[0] / "data"
         flags = ["--from", cluster.place, "--name", NAMES[0], "--peers", peers]
-        result = run("kvctl", "restore", *flags, "--into", into, "-o", "json")
+        result = run("kvctl", "metadata", "restore", *flags, "--into", into, "-o", "json")
         assert result.returncode == 0 and json.loads(result.stdout)["written"], result.stderr
         for name in NAMES:
             cluster.start(name)
@@ -282,7 +282,7 @@ def test_three_controllers_are_lost_and_three_come_back(tmp_path):
         cluster.check_everything_is_there()
         # Who restored it stands in the audit log, behind what the backup has of it.
         assert cluster.kvctl("audit", "verify").returncode == 0
-        asked = cluster.json("audit")["commands"]
+        asked = cluster.json("audit", "list")["commands"]
         assert [c["verb"] for c in asked][:3] == ["table.create", "backup.now", "restore"], asked
         restored = asked[2]
         assert "@" in restored["caller"] and restored["outcome"] == "done", restored
@@ -315,7 +315,7 @@ def test_old_controllers_that_were_not_taken_away_are_told_of(tmp_path):
         cluster.kill(*NAMES)
         cluster.lose_data(NAMES[0])
         into = cluster.directory / NAMES[0] / "data"
-        result = run("kvctl", "restore", "--from", cluster.place, "--name", NAMES[0],
+        result = run("kvctl", "metadata", "restore", "--from", cluster.place, "--name", NAMES[0],
                      "--peers", peers, "--into", into)
         assert result.returncode == 0, result.stderr
         for name in NAMES:
@@ -389,9 +389,9 @@ def test_a_state_10000_revisions_old_is_restored(tmp_path, record_property):
         assert distance >= 10_000
         cluster.settle()
         shards = {(s["table"], s["start"], s["end"], s["group"], s["epoch"])
-                  for s in cluster.json("shards")["shards"]}
+                  for s in cluster.json("shard", "list")["shards"]}
         groups = {g["id"]: sorted(r["replica"] for r in g["replicas"]) for g in cluster.groups()}
-        highest = max(s["id"] for s in cluster.json("shards")["shards"])
+        highest = max(s["id"] for s in cluster.json("shard", "list")["shards"])
 
         cluster.lose_controllers(*NAMES)
         # The data plane goes on.
@@ -410,7 +410,7 @@ def test_a_state_10000_revisions_old_is_restored(tmp_path, record_property):
         cluster.check_everything_is_there()
         assert set(cluster.tables()) == {"first", "second", "late"}
         assert {(s["table"], s["start"], s["end"], s["group"], s["epoch"])
-                for s in cluster.json("shards")["shards"]} == shards
+                for s in cluster.json("shard", "list")["shards"]} == shards
         assert {g["id"]: sorted(r["replica"] for r in g["replicas"])
                 for g in cluster.groups()} == groups
 
@@ -418,7 +418,7 @@ def test_a_state_10000_revisions_old_is_restored(tmp_path, record_property):
         create(cluster, "after")
         cluster.fill("after", 0, 20)
         cluster.work("split", "late", "--at", "k00025", "--wait")
-        assert max(s["id"] for s in cluster.json("shards")["shards"]) > highest + 1_000_000
+        assert max(s["id"] for s in cluster.json("shard", "list")["shards"]) > highest + 1_000_000
         assert cluster.json("status")["revision"] > old + distance
         cluster.check_everything_is_there()
         wait_for(lambda: cluster.json("backup", "status")["lagSeconds"] == 0, 20,

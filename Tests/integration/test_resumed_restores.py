@@ -37,7 +37,7 @@ def restore_partly(cluster, *flags):
     moment = text(int(time.time() * 1000) + 1)
     cluster.store_everything("source")
     owners = [node["name"] for node in cluster.info["nodes"] if not node["spare"]]
-    operation = cluster.json("restore-table", "source", "--at", moment, "--as", "copy", "--no-wait")["id"]
+    operation = cluster.json("table", "restore", "source", "--at", moment, "--as", "copy", "--no-wait")["id"]
     status = wait_for(lambda: ((one := shown(cluster, operation))["bytesDone"] or 0) >= SIZE / 3 and one, 60, "progress")
     return status, owners
 

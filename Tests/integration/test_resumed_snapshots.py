@@ -60,7 +60,7 @@ class Table:
     def check(self, node):
         self.cluster.wait_until_equal(60)
         wait_for(lambda: self.cluster.group_of("t")["leader"] == node
-                 or self.cluster.kvctl("transfer", self.group, node, "--wait").returncode == 0, what=f"{node} as leader")
+                 or self.cluster.kvctl("group", "transfer-leader", self.group, node, "--wait").returncode == 0, what=f"{node} as leader")
         held = dict(self.client.hscan_iter("t", count=16))
         assert not [key for key in held.keys() | self.records.keys() if held.get(key) != self.records.get(key)]
 
@@ -192,7 +192,7 @@ def test_records_are_dropped_only_beside_a_majority_and_a_kill_loses_nothing(sma
 @pytest.mark.extended
 def test_a_copy_that_cannot_fit_waits_for_room(small_disk, cluster):
     table, node, ballast = leave_behind(cluster, small_disk, "LSM", held=2, written=128)
-    wait_for(lambda: sum(int(shard["bytes"] or 0) for shard in cluster.json("shards", "t")["shards"]) > 120 * MIB, what="the size")
+    wait_for(lambda: sum(int(shard["bytes"] or 0) for shard in cluster.json("shard", "list", "t")["shards"]) > 120 * MIB, what="the size")
     cluster.start(node)
     wait_for(lambda: "RK015" in cluster.kvctl("doctor").stdout, what="the doctor's finding")
     assert copied(cluster, node) == 0

@@ -125,12 +125,12 @@ def read_until(connection, ending):
     return data
 
 
-def test_a_write_creates_its_table_once(fake, router):
+def test_the_first_writes_create_the_table_of_names_once(fake, router):
     connections = [router.raw() for _ in range(20)]
     for number, connection in enumerate(connections):
         connection.sendall(encode("HSET", "made", f"key{number}", "v"))
     assert {read_until(connection, b"\r\n") for connection in connections} == {b":1\r\n"}
-    assert fake.table_requests == 1
+    assert fake.table_requests == 1 and list(fake.tables) == [fake_cluster.NAMES]
     assert router.redis().hlen("made") == 20
 
 
@@ -178,17 +178,15 @@ def test_tables_are_asked_for_where_the_highest_term_is(fake, tmp_path):
     fake.revision, old.revision = 9 << 32, 8 << 32
     router = Router(fake, tmp_path / "router.log", controller_port=f"{fake.port},127.0.0.1:{old.port}")
     wait_for(lambda: fake.watchers and old.watchers, what="a router that follows both")
-    standing = (b"\1" + fake_cluster.blob("old") + fake_cluster.blob("")
-                + struct.pack("<QBQ", 8, 1, 0))
 
     async def act():
         for writer in old.watchers:
-            writer.write(fake_cluster.frame(fake_cluster.STANDING, standing))
+            writer.write(old.standing())
 
     client = router.redis()
     for number, speak in enumerate((old.publish, lambda: old.call(act()))):
         speak()
-        assert client.hset(f"t{number}", "k", "v") == 1
+        assert client.execute_command("KV.CREATE", f"t{number}")
         speak()
         assert client.delete(f"t{number}") == 1 and not client.exists(f"t{number}")
     assert (fake.table_requests, old.table_requests) == (4, 0)
@@ -287,6 +285,8 @@ def test_a_write_whose_connection_dies_is_unknown_and_not_repeated(fake, router)
 
 def test_a_controller_that_does_not_ask_for_the_load_of_clients_is_not_told(fake, router):
     """It would end the connection for a frame that it does not know."""
+    fake.add_table("t")
+    fake.publish()
     client = router.redis()
     client.hset("t", "k", "v")
     wait_for(lambda: json.loads(router.get("/debug/who")[1])["clients"], what="the end of a round")
@@ -662,6 +662,8 @@ def test_a_scan_goes_on_at_any_router(fake, tmp_path, virtual_ranges):
 
 def test_tools_say_the_password_of_the_environment(fake, tmp_path):
     router = Router(fake, tmp_path / "router.log", "--auth-password=secret")
+    fake.add_table("t")
+    fake.publish()
     address = f"127.0.0.1:{router.port}"
     (tmp_path / "playground.json").write_text(json.dumps({
         "routers": [{"name": "router-1", "resp": address, "admin": ""}], "nodes": [],
@@ -673,12 +675,12 @@ def test_tools_say_the_password_of_the_environment(fake, tmp_path):
                               timeout=60, env=environment)
 
     place = ["--dir", tmp_path]
-    assert run("secret", "kvctl", "put", "t", "k", "v", *place).returncode == 0
-    assert run("secret", "kvctl", "get", "t", "k", *place).stdout == "v\n"
-    assert run("secret", "kvctl", "list", "t", *place).stdout == "k\tv\n"
-    assert run("secret", "kvctl", "del", "t", "k", *place).stdout == "deleted\n"
-    assert run(None, "kvctl", "get", "t", "k", *place).returncode == 4
-    assert run("wrong", "kvctl", "get", "t", "k", *place).returncode == 4
+    assert run("secret", "kvctl", "record", "put", "t", "k", "v", *place).returncode == 0
+    assert run("secret", "kvctl", "record", "get", "t", "k", *place).stdout == "v\n"
+    assert run("secret", "kvctl", "record", "list", "t", *place).stdout == "k\tv\n"
+    assert run("secret", "kvctl", "record", "delete", "t", "k", *place).stdout == "deleted\n"
+    assert run(None, "kvctl", "record", "get", "t", "k", *place).returncode == 4
+    assert run("wrong", "kvctl", "record", "get", "t", "k", *place).returncode == 4
     bench = ["kvbench", "--port", str(router.port), "--requests", "100", "--connections", "2"]
     assert run("secret", *bench).returncode == 0
     assert run("wrong", *bench).returncode == run(None, *bench).returncode == 1

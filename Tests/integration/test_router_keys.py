@@ -1,9 +1,9 @@
 """Plain keys, small hashes and transactions at a router alone, against scripted nodes and a scripted controller
-(fake_cluster.py): maps that are behind, shards that move, names that lie apart, hashes that become tables."""
+(fake_cluster.py): maps that are behind, shards that move, names that lie apart, hashes that a router
+of release 0.5 converts to tables."""
 
 import asyncio
 import socket
-import struct
 import time
 from functools import partial
 
@@ -16,13 +16,10 @@ from test_client_sessions import is_error
 from test_redis_protocol import read_reply
 from test_router import Router, encode, error_of, read_until
 
-# A write of this value fits no small hash, so it needs a table.
-LARGEST = b"v" * (1 << 20)
-
 
 @pytest.fixture
 def fake():
-    cluster = FakeCluster(level=2)
+    cluster = FakeCluster()
     yield cluster
     cluster.close()
 
@@ -220,15 +217,6 @@ def test_a_transaction_that_would_drop_a_table_does_nothing(fake, router, names)
     assert client.pipeline().hset("t", "b", "2").hget("t", "a").execute() == [1, b"1"]
 
 
-def test_a_transaction_that_outgrows_a_record_gets_a_table(fake, router, names):
-    client = router.redis()
-    pipeline = client.pipeline()
-    for number in range(6):
-        pipeline.hset("rows", f"{number}", "v" * 200_000)
-    assert pipeline.execute() == [1] * 6 and client.hlen("rows") == 6
-    assert fake.table_requests == 1
-
-
 def test_commands_of_one_connection_keep_their_order_over_all_codes(fake, router, names):
     """The node refuses the writes of the first round, and serves the reads."""
     refused = set()
@@ -247,56 +235,7 @@ def test_commands_of_one_connection_keep_their_order_over_all_codes(fake, router
         assert read_until(connection, expected) == expected
 
 
-def test_below_the_second_level_keys_say_what_to_do(tmp_path):
-    fake = FakeCluster(tables=["t"])
-    router = Router(fake, tmp_path / "router.log")
-    try:
-        client = router.redis()
-        for call in (lambda: client.set("a", "1"), lambda: client.get("a"), lambda: client.ttl("t"),
-                     lambda: client.hincrby("t", "k", 1),
-                     lambda: client.execute_command("WATCH", "a")):
-            message = error_of(call)
-            assert message.startswith("UNAVAILABLE ") and "kvctl upgrade status" in message
-        # What was there before goes on.
-        assert client.exists("t", "a") == 1 and client.type("t") == b"hash"
-        assert client.keys() == list(client.scan_iter()) == [b"t"] and client.dbsize() == 1
-        with pytest.raises(redis.ResponseError, match="kvctl upgrade status"):
-            client.pipeline().hset("t", "k", "v").execute()
-        assert client.hgetall("t") == {} and client.delete("t", "a") == 1
-    finally:
-        router.stop()
-        fake.close()
-
-
 # Small hashes
-
-
-def test_each_command_on_a_small_hash_is_one_operation(fake, router, names):
-    client, name = router.redis(), "user:1"
-    seen = fake.nodes[0].seen
-    for call, answer in [
-            (lambda: client.hset(name, mapping={"b": "2", "a": "1"}), 2),
-            (lambda: client.hset(name, mapping={"a": "3", "c": "x", "d": ""}), 2),
-            (lambda: client.hget(name, "a"), b"3"), (lambda: client.hget(name, "z"), None),
-            (lambda: client.hmget(name, "c", "z", "a", "c"), [b"x", None, b"3", b"x"]),
-            (lambda: client.hsetnx(name, "a", "4"), False),
-            (lambda: client.hsetnx(name, "n", "4"), True),
-            (lambda: client.hincrby(name, "n", 5), 9),
-            (lambda: client.hexists(name, "n"), True), (lambda: client.hstrlen(name, "n"), 1),
-            (lambda: client.hdel(name, "n", "z", "n"), 1), (lambda: client.hlen(name), 4),
-            (lambda: client.hkeys(name), [b"a", b"b", b"c", b"d"]),
-            (lambda: client.hvals(name), [b"3", b"2", b"x", b""]),
-            (lambda: client.hgetall(name), {b"a": b"3", b"b": b"2", b"c": b"x", b"d": b""}),
-            (lambda: client.hscan(name, match="[ab]"), (0, {b"a": b"3", b"b": b"2"})),
-            (lambda: sorted(client.hrandfield(name, 9)), [b"a", b"b", b"c", b"d"]),
-            (lambda: client.httl(name, "a", "z"), [-1, -2]),
-            (lambda: client.hdel(name, "a", "b", "c", "d"), 4),
-            (lambda: client.exists(name), 0), (lambda: client.hgetall(name), {})]:
-        before = len(seen)
-        assert call() == answer and len(seen) == before + 1
-    assert "syntax" in error_of(lambda: client.execute_command("HSCAN", name, 0, "FOO"))
-    assert "cursor" in error_of(lambda: client.execute_command("HSCAN", name, "x"))
-    assert fake.table_requests == 0
 
 
 def test_names_that_are_too_long_reach_no_node(fake, router, names):
@@ -318,7 +257,7 @@ def test_names_of_small_hashes_are_names_like_others(fake, router, names):
     client.hset("user:1", "a", "1")
     client.set("user:2", "s")
     assert client.type("user:1") == b"hash" and client.object("encoding", "user:1") == b"listpack"
-    assert client.ttl("user:1") == -1 and client.memory_usage("user:1") > 0
+    assert client.ttl("user:1") == -1
     assert list(client.scan_iter(_type="hash")) == [b"user:1"]
     assert list(client.scan_iter(_type="string")) == [b"user:2"]
     assert client.mget("user:1", "user:2") == [None, b"s"]
@@ -360,6 +299,8 @@ def test_small_hashes_are_read_whole_in_pipelines_and_transactions(fake, router,
     assert client.hgetall("t") == {b"k": b"v"} and client.hgetall("user:1") == {b"n": b"1"}
 
 
+#: The bytes before the commands of a program that names no tables and watches no keys.
+PROGRAM_HEAD = 18
 #: On one name, with the answers of RESP2.
 HASH_SCRIPT = [
     (("HSET", "a", 1, "b", 2), b":2\r\n"), (("HGET", "a"), b"$1\r\n1\r\n"),
@@ -375,13 +316,16 @@ HASH_SCRIPT = [
 
 def test_commands_that_meet_a_new_table_are_executed_again_in_their_order(fake, router, names):
     """The table takes the place of the hash in front of one of the operations under way."""
-    seen = []
-
     def behave(operation):
-        if operation.key == b"user:1":
-            if len(seen) == 3:
-                fake.grow("user:1")
-            seen.append(operation)
+        if "user:1" not in fake.tables:
+            # The leader stops after the first three commands on each hash, as it may at any time.
+            head, encoded = operation.value[:PROGRAM_HEAD], fake_cluster.Reader(operation.value[PROGRAM_HEAD:]).blob()
+            first = list(fake_cluster.read_commands(encoded))[:6]
+            operation.value = head + fake_cluster.blob(b"".join(encode(*words) for words in first))
+            answer = fake.apply(operation)
+            fake.grow("user:1")
+            return answer
+        return None
     fake.nodes[0].behave = behave
     connection = router.raw()
     # The other hash is none of this.
@@ -391,127 +335,6 @@ def test_commands_that_meet_a_new_table_are_executed_again_in_their_order(fake, 
     expected = b"".join(answer + b":1\r\n" for _, answer in HASH_SCRIPT)
     assert read_until(connection, expected) == expected
     assert "user:1" in fake.tables
-
-
-def test_a_hash_that_outgrows_its_record_becomes_a_table(fake, router, names):
-    client, other = router.redis(), router.redis()
-    # It may yet get a deadline, and then it is to stay one.
-    assert client.hset("user:2", "a", "v" * 40_000) == 1
-    for number in range(200):
-        assert client.hset("user:1", f"{number:03}", "v" * 1_000) == 1
-    wait_for(lambda: "user:1" in fake.tables, what="the table")
-    assert client.hlen("user:1") == other.hlen("user:1") == 200
-    assert client.hset("user:1", "000", "new") == 0 and other.hget("user:1", "000") == b"new"
-    assert client.type("user:1") == b"hash" and fake.table_requests == 1
-
-
-def test_more_than_a_record_holds_is_written_at_once(fake, router, names):
-    """Whoever writes so fast waits for the table, which takes its time here."""
-    answer = fake._table
-
-    def answer_late(writer, reader):
-        fake.loop.call_later(0.2, answer, writer, reader)
-    fake._table = answer_late
-    client = router.redis()
-    pipeline = client.pipeline(transaction=False)
-    for number in range(150):
-        pipeline.hset("user:1", mapping={f"{number}:{field}": "v" * 1_000 for field in range(20)})
-    assert pipeline.execute() == [20] * 150 and client.hlen("user:1") == 3_000
-    assert client.hset("user:2", mapping={str(field): "v" * 500_000 for field in range(4)}) == 4
-    assert list(fake.tables) == [NAMES, "user:1", "user:2"]
-
-
-def test_no_command_is_lost_when_controllers_are_asked_too_much(fake, router, names):
-    client, asker, connection = router.redis(), router.raw(), router.raw()
-    client.hset("user:1", "a", "v" * 40_000)
-    claimed = [f"claimed{number}" for number in range(10_001)]
-    for number, name in enumerate(claimed):
-        fake.claim(name, 1_000_000 + number)
-    asked = []
-    fake._table = lambda writer, reader: asked.append(reader)
-    asker.sendall(encode("EXISTS", *claimed))
-    wait_for(lambda: len(asked) >= 9_990, what="questions about each claim")
-    # So much more is written to a table only, if there can be one.
-    connection.sendall(encode("HSET", "user:1", "b", "v" * 300_000) + encode("KV.GET", "x", "k")
-                       + encode("PING"))
-    expected = b":1\r\n$-1\r\n+PONG\r\n"
-    assert read_until(connection, expected[-7:]) == expected
-
-
-def test_a_hash_goes_on_when_no_table_is_made_of_it(fake, router, names):
-    asked = []
-
-    def refuse(writer, reader):
-        number, kind = reader.take("IB")
-        asked.append(kind)
-        writer.write(fake_cluster.frame(
-            fake_cluster.TABLE_RESPONSE, struct.pack("<I", number)
-            + bytes([fake_cluster.REFUSED]) + fake_cluster.blob("there are enough tables")))
-    fake._table = refuse
-    client = router.redis()
-    for number in range(200):
-        assert client.hset("user:1", number, "v" * 1_000) == 1
-    assert client.hlen("user:1") == 200 and asked == [4]
-    assert error_of(lambda: client.execute_command("KV.PUT", "user:1", "1", LARGEST)) == (
-        "there are enough tables")
-
-
-def test_own_commands_make_no_table_of_a_small_hash(fake, router, names):
-    client = router.redis()
-    for number, line in enumerate(("KV.GET a", "KV.PUT a 2", "KV.DEL a", "KV.LIST")):
-        name = f"user:{number}"
-        client.hset(name, mapping={"a": "1", "b": "2"})
-        command, *words = line.split()
-        assert client.execute_command(command, name, *words)
-        assert name not in fake.tables and client.hget(name, "b") == b"2"
-    client.hset("_user", "a", "1")
-    assert client.execute_command("KV.DEL", "_user", "a") == 1
-
-
-def test_conditional_writes_keep_a_hash_small(fake, router, names):
-    client = router.redis()
-    execute = client.execute_command
-    client.hset("user:1", mapping={"a": "1", "b": "2"})
-    _, first = execute("KV.GET", "user:1", "a")
-    second = execute("KV.PUT", "user:1", "a", "3", "IF", first)
-    assert execute("KV.GET", "user:1", "a") == [b"3", second]
-    assert error_of(lambda: execute("KV.PUT", "user:1", "a", "4", "IF", first)).startswith("CONDITION ")
-    assert execute("KV.DEL", "user:1", "a", "IF", second) == 1
-    assert error_of(lambda: execute("KV.PUT", "user:1", "x", "4", "IF", execute("KV.GET", "user:1", "b")[1])).startswith("CONDITION ")
-    assert client.hgetall("user:1") == {b"b": b"2"} and "user:1" not in fake.tables
-
-
-def test_a_hash_that_is_deleted_before_it_becomes_a_table_is_gone(fake, router, names):
-    client, answer = router.redis(), fake._table
-
-    def delete_first(writer, reader):
-        fake._table = answer
-        del fake.records[fake.tables[NAMES][2][0][0]][b"user:1"]
-        answer(writer, reader)
-    client.hset("user:1", "a", "v" * 40_000)
-    fake._table = delete_first
-    # So much more waits for the conversion.
-    assert client.execute_command("KV.PUT", "user:1", "b", "v" * 300_000)
-    assert client.hkeys("user:1") == [b"b"] and "user:1" not in fake.tables
-
-
-def refuse_once(fake, code, reason):
-    answer = fake._table
-
-    def refuse(writer, reader):
-        fake._table = answer
-        writer.write(fake_cluster.frame(
-            fake_cluster.TABLE_RESPONSE, struct.pack("<I", reader.take("I")) + bytes([code]) + fake_cluster.blob(reason)))
-    fake._table = refuse
-
-
-def test_a_hash_becomes_a_table_though_another_client_wanted_an_empty_one(fake, router, names):
-    """A controller answers both at once."""
-    client = router.redis()
-    client.hset("user:1", "a", "1")
-    refuse_once(fake, fake_cluster.TABLE_EXISTS, "there is a hash of that name")
-    assert client.execute_command("KV.PUT", "user:1", "b", LARGEST) and "user:1" in fake.tables
-    assert client.hget("user:1", "a") == b"1"
 
 
 def drop_unheard(fake, client):
@@ -616,11 +439,8 @@ def test_a_transaction_waits_for_the_table_of_a_hash_without_being_sent_again(fa
     refused = []
 
     def behave(operation):
-        if operation.code != fake_cluster.TRANSACT or "user:1" not in fake.creating:
-            return None
-        refused.append(operation)
-        message = f"the name is that of table {fake.tables['user:1'][0]}"
-        return response(operation.token, fake_cluster.IS_TABLE, payload=message.encode())
+        if operation.code == fake_cluster.EXECUTE and "user:1" in fake.creating:
+            refused.append(operation)
     fake.nodes[0].behave = behave
     connection.sendall(encode("MULTI") + encode("HINCRBY", "user:1", "a", 1) + encode("EXEC"))
     time.sleep(0.3)
@@ -635,7 +455,7 @@ def test_a_transaction_goes_on_where_a_hash_became_a_table(fake, router, names):
     client.hset("user:1", "a", "1")
 
     def behave(operation):
-        if operation.code == fake_cluster.TRANSACT and "user:1" not in fake.tables:
+        if operation.code == fake_cluster.EXECUTE and "user:1" not in fake.tables:
             fake.grow("user:1")
     fake.nodes[0].behave = behave
     pipeline = client.pipeline().incr("n").hincrby("user:1", "a", 1).hgetall("user:1").incr("n")
@@ -714,8 +534,3 @@ def test_a_key_is_deleted_for_whose_name_a_table_waits(fake, router, names):
     # Behind the map.
     client.execute_command("KV.CREATE", "other")
     assert client.pipeline(transaction=False).delete("wanted").exists("wanted").execute() == [1, 0]
-
-
-def test_a_table_is_made_though_another_client_wanted_one_of_a_hash_that_is_gone(fake, router, names):
-    refuse_once(fake, fake_cluster.TABLE_NOT_FOUND, "there is no hash of that name")
-    assert router.redis().execute_command("KV.PUT", "user:1", "a", LARGEST) and "user:1" in fake.tables

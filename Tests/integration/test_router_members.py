@@ -10,7 +10,6 @@ import urllib.request
 
 import pytest
 from conftest import BINARIES, Cluster, free_port, running, wait_for
-from harness.versions import FORMATS
 from mixed_cluster import MixedCluster
 
 pytestmark = pytest.mark.fault
@@ -31,7 +30,7 @@ def succeed(cluster, *words):
 
 
 def members(cluster):
-    return cluster.json("routers")["routerMembers"]
+    return cluster.json("router", "list")["routerMembers"]
 
 
 def wait_for_states(cluster, *states):
@@ -90,7 +89,7 @@ def test_dead_routers_are_remembered_across_a_controller_restart(pair):
     wait_for_states(pair, "up", "down")
     assert findings(pair, "RK006") == [("warning", ["router-2"])]
     assert [router["name"] for router in pair.json("status")["routers"]] == ["router-1"]
-    succeed(pair, "wait")
+    succeed(pair, "cluster", "wait")
     wait_for(lambda: 'kvcontroller_router_members{state="down"} 1\n' in get(pair.daemons["controller-1"], "/metrics"))
 
     for name in ("router-1", "unknown"):
@@ -169,17 +168,18 @@ def test_restored_metadata_has_only_the_routers_that_reconnect(tmp_path):
         succeed(cluster, "backup", "now")
         cluster.kill("controller-1")
         shutil.rmtree(cluster.directory / "controller-1/data")
-        succeed(cluster, "restore", "--from", tmp_path / "backup")
+        succeed(cluster, "metadata", "restore", "--from", tmp_path / "backup")
         cluster.start("controller-1")
         wait_for_states(cluster, "up")
         assert cluster.kvctl("config", "get", "cluster.name").stdout.strip() == "prod"
 
 
 @pytest.mark.extended
-def test_members_do_not_prevent_a_rollback(tmp_path, released):
+def test_members_do_not_prevent_a_rollback(tmp_path, latest_release):
     controllers = [f"controller-{number}" for number in (1, 2, 3)]
-    with running(MixedCluster(tmp_path / "cluster", released / "programs")) as cluster:
-        # Release 0.3 dials its peers repeatedly while it forms a new cluster.
+    with running(MixedCluster(tmp_path / "cluster", latest_release / "programs")) as cluster:
+        cluster.wait_until_risen()
+        # While a new cluster forms, its controllers poll each other, with a connection each time.
         cluster.connects.write_text("")
         cluster.exchange(BINARIES, *controllers)
         wait_for_states(cluster, "up", "up")
@@ -189,12 +189,9 @@ def test_members_do_not_prevent_a_rollback(tmp_path, released):
         wait_for_states(cluster, "up", "down")
         succeed(cluster, "router", "remove", "router-2")
         wait_for(lambda: "router-2" not in [one["name"] for one in cluster.json("upgrade", "status")["daemons"]])
-        cluster.exchange(released / "programs", *controllers)
+        cluster.exchange(latest_release / "programs", *controllers)
         cluster.wait_until_healthy()
         cluster.check_logs()
         cluster.binaries = BINARIES
-        if FORMATS[released.name] < 6:
-            assert list(cluster.json("routers")) == ["routers"]
-        else:
-            wait_for_states(cluster, "up")
-        assert cluster.daemons["router-1"]["resp"] in cluster.kvctl("routers").stdout
+        wait_for_states(cluster, "up")
+        assert cluster.daemons["router-1"]["resp"] in cluster.kvctl("router", "list").stdout

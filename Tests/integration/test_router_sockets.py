@@ -12,7 +12,7 @@ from conftest import BINARIES, free_port, wait_for
 def test_every_socket_is_served_and_named_in_the_certificate(fresh_cluster, tmp_path):
     cluster, unix, authority = fresh_cluster, tmp_path / "s", tmp_path / "ca.pem"
     addresses = [(host, free_port()) for host in ("127.0.0.2", "127.0.0.3")]
-    authority.write_text(cluster.kvctl("certs", "authority").stdout)
+    authority.write_text(cluster.kvctl("certs", "ca").stdout)
     controller = cluster.daemons["controller-1"]
     [seal] = (cluster.directory / "controller-1").rglob("seal")
     with subprocess.Popen([

@@ -2,15 +2,15 @@
 
 import os
 import re
+import shlex
 import signal
 from pathlib import Path
 
 import pytest
 
-from conftest import REPOSITORY, Cluster, preloadable, wait_for
+from conftest import REPOSITORY, Cluster, preloadable, run, wait_for
 from console_blocks import Command
 from runbooks import FOLDER, HEADINGS, Shell, blocks, check_existence, help_of
-from spellings import check_accepted, current_spelling
 from test_clocks import restart
 from test_disk_faults import flip_byte
 
@@ -76,10 +76,10 @@ def test_commands_exist(page):
 def fill(cluster):
     """Gives the cluster a table with records, and something that it has done."""
     client = cluster.redis()
-    cluster.kvctl("table", "create", "stocks", "--split", "0500", "--if-missing")
+    cluster.kvctl("table", "create", "stocks", "--split", "0500", "--if-not-exists")
     client.hset("stocks", mapping={f"{number:04}": "x" * 100 for number in range(1000)})
     shell = Shell(cluster)
-    assert shell.run("kvctl transfer GROUP OTHER --wait")[1] == 0
+    assert shell.run("kvctl group transfer-leader GROUP OTHER --wait")[1] == 0
     return cluster
 
 
@@ -126,11 +126,11 @@ def broken_cluster(tmp_path_factory):
         cluster.up()
         fill(cluster)
         drained = Shell(cluster).word("NODE")
-        target = next(node["name"] for node in cluster.json("nodes")["nodes"]
+        target = next(node["name"] for node in cluster.json("node", "list")["nodes"]
                       if node["replicas"] == 0)
         # It stands still when it is chosen, so that nothing has moved there when it dies.
         cluster.pause(target)
-        assert cluster.kvctl("drain", drained).returncode == 0
+        assert cluster.kvctl("node", "drain", drained).returncode == 0
         standby = next(controller["name"] for controller in
                        cluster.json("controller", "list")["controllers"]
                        if not controller["acting"])
@@ -291,7 +291,7 @@ def test_procedure(page, tmp_path):
         if "kvctl split" in page.read_text():
             wait_for_sizes(cluster)
         if "kvctl table restore" in page.read_text():
-            look = "kvctl restore-table TABLE --at 3s --as other --dry-run"
+            look = "kvctl table restore TABLE --at 3s --as other --dry-run"
             wait_for(lambda: shell.run(look)[1] == 0, what="a moment to go back to")
         if page.stem == "lose-a-quorum":
             cluster.kill(shell.word("NODE"), shell.word("OTHER"))
@@ -307,7 +307,7 @@ def test_procedure(page, tmp_path):
 
 
 def state_of(cluster, name):
-    return next((node["state"] for node in cluster.json("nodes")["nodes"] if node["name"] == name),
+    return next((node["state"] for node in cluster.json("node", "list")["nodes"] if node["name"] == name),
                 None)
 
 
@@ -332,7 +332,7 @@ def test_diagnosis(page, request):
                 assert {gist(line) for line in command.shown} <= printed, f"{command.text}\n{output}"
 
 
-def test_commands_of_the_released_pages(calm_cluster, released):
+def test_commands_of_the_released_pages(calm_cluster, latest_release):
     """Scripts were made of them. Those of console blocks are today's too, which are run here."""
     run_here = {command.text for page in PAGES for _, commands in blocks(page) for command in commands}
     # Console blocks of today's pages have these no more.
@@ -340,26 +340,28 @@ def test_commands_of_the_released_pages(calm_cluster, released):
     # These name a database and a time that no test cluster has, so they are only checked to exist.
     by_time = {"kvctl keys restore '*' --database 3 --at 2026-03-01T11:59:59Z --dry-run",
                "kvctl keys restore '*' --database 3 --at 2026-03-01T11:59:59Z",
-               "kvctl restore-table _db3 --at 2026-03-01T11:59:59Z --as _db4 --wait"}
+               "kvctl table restore _db3 --at 2026-03-01T11:59:59Z --as _db4 --wait"}
     # RK020 has these with `--wait` and `--yes`, because test_mitigation runs them without a terminal.
     interactive = {"kvctl replace NODE", "kvctl node remove NODE"}
     for command in by_time | interactive:
         check_existence(command)
     run_here |= looks | by_time | interactive
-    for page in (released / "usr/share/rangekeeper/Runbooks").glob("*.md"):
-        gone = {current_spelling(command.text) for _, commands in blocks(page) for command in commands} - set(map(current_spelling, run_here))
+    for page in (latest_release / "usr/share/rangekeeper/Runbooks").glob("*.md"):
+        gone = {command.text for _, commands in blocks(page) for command in commands} - run_here
         assert not gone, f"{page.name}: no page of today has these any more, so run them here: {gone}"
         text = re.sub(r"^```\w.*?^```$", "", page.read_text(), flags=re.DOTALL | re.MULTILINE)
         for block in re.findall(r"^```\n(.*?)^```$", text, re.DOTALL | re.MULTILINE):
             looks |= set(re.findall(r"^kvctl [^#\n]*[^#\s]", block, re.MULTILINE))
-    assert len(looks) == {"0.1": 21, "0.3": 31, "0.4": 38, "0.5": 45}[released.name]
+    assert len(looks) == 45
     calm_cluster.wait_until_risen()
     shell = Shell(calm_cluster)
     for look in sorted(looks):
-        if look.startswith(("kvctl restore --data ", "kvctl cluster ", "kvctl keys salvage ", "kvctl table verify _db1")) \
+        if look.startswith(("kvctl cluster ", "kvctl keys salvage ", "kvctl table verify _db1")) \
                 or "HOST:PORT" in look or "--before-drop" in look:
             # Needs an empty cluster and the backup of a lost one, hosts, a damaged database or a dropped table.
-            check_accepted(look)
+            # kvctl parses a command's flags before it prints the help.
+            result = run("kvctl", *shlex.split(look)[1:], "--help")
+            assert result.returncode == 0, f"{look}: {result.stderr}"
             continue
         named = re.sub(r"\b(group|shard) ID", lambda match: f"{match[1]} {match[1].upper()}", look)
         shell.check(Command(named.replace(" ID", " OPERATION")))

@@ -115,7 +115,7 @@ def cluster(double, tmp_path):
     try:
         cluster.up()
         cluster.work("table", "create", "t")
-        cluster.work("data-backup", "now")
+        cluster.work("backup", "now", "--scope", "data")
         yield cluster
     finally:
         cluster.kvctl("playground", "down")
@@ -135,7 +135,7 @@ def test_an_upload_that_fails_with_status_200_is_sent_again(double, cluster):
     handler.do_PUT = put
     with cluster.redis(timeout=30) as client:
         client.hset("t", "k", "v")
-    cluster.work("data-backup", "now")
+    cluster.work("backup", "now", "--scope", "data")
     assert failed and failed <= set(double.objects)
 
 
@@ -149,12 +149,12 @@ def test_archived_objects_are_reported_until_they_are_restored(double, cluster):
         self.answer(403, b"<Error><Code>InvalidObjectState</Code></Error>")
         if self.path.endswith(f"/{name}") else self.serve())
     handler.listing = lambda self, query: whole(self, query).replace(end, end + b"<StorageClass>GLACIER</StorageClass>")
-    cluster.kvctl("data-backup", "now", timeout=120)
-    assert name in cluster.json("data-backup", "status")["problem"]
+    cluster.kvctl("backup", "now", "--scope", "data", timeout=120)
+    assert name in cluster.json("backup", "status", "--scope", "data")["problem"]
     assert name in cluster.kvctl("doctor").stdout
-    result = cluster.kvctl("data-backup", "verify")
+    result = cluster.kvctl("backup", "verify", "--scope", "data")
     assert result.returncode != 0 and name in result.stdout + result.stderr, result
     handler.do_GET = handler.serve
-    cluster.work("data-backup", "now")
-    assert cluster.json("data-backup", "status")["problem"] == ""
-    cluster.work("data-backup", "verify")
+    cluster.work("backup", "now", "--scope", "data")
+    assert cluster.json("backup", "status", "--scope", "data")["problem"] == ""
+    cluster.work("backup", "verify", "--scope", "data")

@@ -94,13 +94,13 @@ def test_backup_and_restore_with_rotating_credentials(port, tmp_path):
         wait_for(has_renewed, 60, "renewed credentials")
         # The fourth catalog deletes the first.
         for _ in range(4):
-            cluster.work("data-backup", "now")
+            cluster.work("backup", "now", "--scope", "data")
         restore_some(cluster, seed, 1)
         # The restored table is in the catalog before its first copy is, and `verify` would report that.
         wait_until_backed_up(cluster)
-        assert cluster.json("data-backup", "status")["problem"] == ""
+        assert cluster.json("backup", "status", "--scope", "data")["problem"] == ""
         assert SECRET not in cluster.log_tails(10_000)
     finally:
         cluster.kvctl("playground", "down")
-    result = read("data-backup", "verify", "--from", place(port, "a+b é", "path"))
+    result = read("backup", "verify", "--scope", "data", "--from", place(port, "a+b é", "path"))
     assert result.returncode == 0, result

@@ -30,7 +30,7 @@ class Person:
         return run("kvctl", *arguments, env={"XDG_CONFIG_HOME": str(self.home)} | (env or {}), **options)
 
     def login(self, name, password, *flags):
-        return self.kvctl("login", name, "--controllers", self.controllers, "--password-file", "-", *flags,
+        return self.kvctl("user", "login", name, "--controllers", self.controllers, "--password-file", "-", *flags,
                           input=f"{password}\n")
 
     def first_login(self, name, password):
@@ -58,7 +58,7 @@ def test_each_role_may_what_it_may(cluster, add_user, tmp_path):
     add_user("vera", "open sesame", "--role", "viewer")
     vera = Person(cluster, tmp_path)
     vera.first_login("vera", "open sesame")
-    assert "node-1" in vera.kvctl("nodes").stdout, "the login notes the cluster"
+    assert "node-1" in vera.kvctl("node", "list").stdout, "the login notes the cluster"
     refused = vera.kvctl("table", "create", "veras")
     assert refused.returncode == REFUSED, refused
     assert "table.create needs the role operator, and vera has the role viewer" in refused.stderr
@@ -69,22 +69,22 @@ def test_each_role_may_what_it_may(cluster, add_user, tmp_path):
     wait_for(lambda: vera.kvctl("table", "create", "veras").returncode == 0, what="the new role")
     dropped = vera.kvctl("table", "drop", "veras", "--yes")
     assert dropped.returncode == REFUSED and "needs the role admin" in dropped.stderr, dropped
-    commands = cluster.json("audit")["commands"]
+    commands = cluster.json("audit", "list")["commands"]
     assert [(one["verb"], one["outcome"]) for one in commands if one["proven"] == "user vera"] == [
         ("table.create", "done")]
-    assert "  user vera as " in cluster.kvctl("audit").stdout
+    assert "  user vera as " in cluster.kvctl("audit", "list").stdout
     # A plan is no way around the role of its verb.
     plan = {"plan": 1, "verb": "group.revive", "arguments": {"group": 1},
             "basis": {"cluster": "", "shards": [], "groups": [], "places": []}}
-    revived = vera.kvctl("apply", "-", input=json.dumps(plan))
+    revived = vera.kvctl("ops", "apply", "-", input=json.dumps(plan))
     assert revived.returncode == REFUSED and "group.revive needs the role admin" in revived.stderr, revived
 
     assert cluster.kvctl("user", "set", "vera", "--off").returncode == 0
-    wait_for(lambda: vera.kvctl("nodes").returncode == UNAUTHENTICATED, what="the end of her certificate")
+    wait_for(lambda: vera.kvctl("node", "list").returncode == UNAUTHENTICATED, what="the end of her certificate")
     assert vera.login("vera", "open sesame").returncode == UNAUTHENTICATED
     assert cluster.kvctl("user", "set", "vera", "--on").returncode == 0
     assert vera.login("vera", "open sesame").returncode == 0
-    assert vera.kvctl("nodes").returncode == 0
+    assert vera.kvctl("node", "list").returncode == 0
     assert cluster.kvctl("table", "drop", "veras", "--yes").returncode == 0
 
 
@@ -157,14 +157,14 @@ def test_contexts_name_clusters_and_who_somebody_is_there(cluster, add_user, tmp
     assert contexts() == {first: False, "second": True}
     assert carl.kvctl("context", "use", first).returncode == 0
     assert contexts() == {first: True, "second": False}
-    assert carl.kvctl("nodes", env={"KVCTL_CONTEXT": "second"}).returncode == 0
-    unknown = carl.kvctl("nodes", "--context", "third")
+    assert carl.kvctl("node", "list", env={"KVCTL_CONTEXT": "second"}).returncode == 0
+    unknown = carl.kvctl("node", "list", "--context", "third")
     assert unknown.returncode == REFUSED and "there is no context third" in unknown.stderr, unknown
     # Who names the controllers is still who logged in there.
     refused = carl.kvctl("table", "create", "carls", env={"KVCTL_CONTROLLERS": carl.controllers})
     assert refused.returncode == REFUSED and "carl has the role viewer" in refused.stderr, refused
     directory = document["identity"]
-    assert carl.kvctl("nodes", "--controllers", carl.controllers, env={"KVCTL_IDENTITY": directory}).returncode == 0
+    assert carl.kvctl("node", "list", "--controllers", carl.controllers, env={"KVCTL_IDENTITY": directory}).returncode == 0
 
 
 def test_passwords_are_exchanged_without_a_gap(cluster, add_user, tmp_path):
@@ -189,10 +189,10 @@ def test_passwords_are_exchanged_without_a_gap(cluster, add_user, tmp_path):
     new.write_text("new\r\n", encoding="utf-8-sig")
     unasked = cluster.kvctl("user", "password", "app")
     assert unasked.returncode == REFUSED and "--password-file" in unasked.stderr, unasked
-    assert cluster.kvctl("user", "password", "app", "--beside", "--password-file", new).returncode == 0
+    assert cluster.kvctl("user", "password", "app", "--keep-old", "--password-file", new).returncode == 0
     wait_for(lambda: logs_in("new"), what="the second password")
     assert logs_in("old")
-    assert cluster.kvctl("user", "password", "app", "--end-old").returncode == 0
+    assert cluster.kvctl("user", "password", "app", "--revoke-old").returncode == 0
     wait_for(lambda: not logs_in("old"), what="the end of the first")
     assert logs_in("new")
     [user] = [one for one in cluster.json("user", "list")["users"] if one["name"] == "app"]
@@ -218,13 +218,13 @@ def test_who_would_be_cut_off_is_named(fresh_cluster, tmp_path):
     assert " of router-1 " in asked.stderr, asked
     assert cluster.json("security", "require", "--yes")["mode"] == "require"
 
-    stranger = run("kvctl", "nodes", "--controllers", anna.controllers)
+    stranger = run("kvctl", "node", "list", "--controllers", anna.controllers)
     assert stranger.returncode == UNAUTHENTICATED and "kvctl user login" in stranger.stderr, stranger
     anna.first_login("anna", "one")
-    opened = anna.kvctl("security", "open", "--yes")
+    opened = anna.kvctl("security", "disable", "--yes")
     assert opened.returncode == REFUSED and "kvctl security accept" in opened.stderr, opened
     assert anna.kvctl("security", "accept").returncode == 0
-    assert anna.kvctl("security", "open", "--yes").returncode == 0
+    assert anna.kvctl("security", "disable", "--yes").returncode == 0
     notice = "anyone on a daemon's host has full access"
     assert notice in run("kvctl", "status", "--controllers", anna.controllers).stdout
 

@@ -499,14 +499,23 @@ def test_what_the_first_release_ran_with(program, text, value, warning, tmp_path
     assert value in values and warning in said
 
 
-@pytest.mark.parametrize("path, warning", [
-    ("disk1 /disk2", 'data stays "disk1 /disk2", the value already in use; a new installation would read it as "disk1,/disk2"'),
-    ("[disk1]", 'data stays "[disk1]", the value already in use; a new installation would read it as "disk1"'),
-    ("~/disk1", 'data = "~/disk1": ~ is not expanded here: write the full path')], ids=lambda value: value[:10])
-def test_directories_of_the_first_release_stay(path, warning, tmp_path):
+@pytest.mark.parametrize("path, parsed", [("disk1 /disk2", "disk1"), ("[disk1]", "disk1"), ("disk1 # fast", "disk1")])
+def test_a_directory_of_the_first_release_is_not_passed_over(path, parsed, tmp_path):
     (tmp_path / path).mkdir(parents=True)
-    values, said = check("kvnode", NODE.replace("/srv/disk1", path).encode(), tmp_path)
-    assert values and f"2: {warning}" in said
+    values, [said] = check("kvnode", NODE.replace("/srv/disk1", path).encode(), tmp_path)
+    assert not values and f'"{parsed}" does not exist, but the directory "{path}" does' in said
+
+
+def test_a_directory_that_is_named_with_a_tilde_stays(tmp_path):
+    (tmp_path / "~/disk1").mkdir(parents=True)
+    values, said = check("kvnode", NODE.replace("/srv/disk1", "~/disk1").encode(), tmp_path)
+    assert values and '2: data = "~/disk1": ~ is not expanded here: write the full path' in said
+
+
+@pytest.mark.parametrize("setting", ["hashes.convert", "tables.implicit"])
+def test_a_removed_setting_is_named(setting, tmp_path):
+    values, said = check("kvrouter", f"{setting} = false\n{ROUTER}".encode(), tmp_path)
+    assert not values and setting in said[0]
 
 
 IN_ETCD = ("--metadata=etcd", "--etcd-endpoints=https://127.0.0.1:9")

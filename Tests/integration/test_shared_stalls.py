@@ -5,9 +5,9 @@ import time
 from contextlib import contextmanager
 
 import pytest
-from conftest import BINARIES, StallableCluster, preloadable, wait_for
+from conftest import StallableCluster, preloadable, wait_for
 from test_faults import wait_for_progress
-from test_stalls import decisions, leads_elsewhere, state_of
+from test_stalls import decisions, state_of
 from workload import Inserts
 
 pytestmark = [pytest.mark.fault, pytest.mark.extended, pytest.mark.gray_detection, pytest.mark.rules("repair")]
@@ -58,7 +58,7 @@ def test_a_cluster_starts_on_slow_disks(tmp_path):
         replace_leader(cluster)
         assert_no_illness(cluster)
     finally:
-        print(cluster.kvctl("why").stdout)
+        print(cluster.kvctl("cluster", "why").stdout)
         cluster.kvctl("playground", "down")
 
 
@@ -87,25 +87,3 @@ def test_an_ill_spare_takes_over_if_no_other_node_can(stallable_cluster):
     with slow_syncs(cluster, cluster.directory / "node-4", 3):
         wait_for(lambda: state_of(cluster, "node-4") == "ill", what="an ill spare")
     replace_leader(cluster)
-
-
-@pytest.mark.parametrize("released", ["0.3"], indirect=True)
-def test_one_slow_disk_of_an_older_node_loses_its_leaders(tmp_path, released):
-    cluster = StallableCluster(tmp_path / "cluster", preloadable("stalled_disk", tmp_path))
-    cluster.binaries = released / "programs"
-    try:
-        cluster.up()
-        assert cluster.kvctl("table", "create", "t").returncode == 0
-        cluster.kill("controller-1")
-        cluster.binaries = BINARIES
-        cluster.start("controller-1")
-        cluster.wait_until_healthy()
-        victim = cluster.group_of("t")["leader"]
-        # Too short for the node to hand over by itself.
-        with Inserts(cluster, "t", threads=2), slow_syncs(cluster, cluster.directory / victim, 0.7):
-            began = time.monotonic()
-            wait_for(lambda: leads_elsewhere(cluster, "t", victim), what="another leader")
-            print(f"the leader left after {time.monotonic() - began:.1f} s")
-        assert any(f"{victim} is degraded: its disk" in text for text in decisions(cluster))
-    finally:
-        cluster.kvctl("playground", "down")

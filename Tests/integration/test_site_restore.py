@@ -9,7 +9,9 @@ import time
 from contextlib import ExitStack, closing, contextmanager
 
 import pytest
-from conftest import BINARIES, Cluster, free_port, run, wait_for
+from conftest import BINARIES, Cluster, _running, free_port, run, wait_for
+from harness.releases import programs_of
+from mixed_cluster import start_converting_router
 from runbooks import FOLDER, Shell, blocks
 from s3_double import S3Double
 from test_data_backup import text
@@ -110,12 +112,12 @@ def test_the_runbooks_in_sequence(tmp_path):
 
 @pytest.fixture(scope="module")
 def backup(tmp_path_factory):
-    """Of three nodes. Its only catalog is older than all tables but `orders` and `votes`."""
+    """Of three nodes, with a hash that a router of release 0.5 has converted. Its only catalog is older than all tables but `orders` and `votes`."""
     top = tmp_path_factory.mktemp("lost")
     data = top / "backup/data"
-    (top / "kvrouter.ini").write_text("hashes.convert = true\n")
-    with site(top / "cluster", "--nodes", "3", "--spares", "0", "--backup-destination", top / "backup",
-              environment={"KVROUTER_CONFIG": str(top / "kvrouter.ini")}) as lost:
+    programs = programs_of("0.5", tmp_path_factory)
+    for lost in _running(top / "cluster", "--nodes", "3", "--spares", "0", "--backup-destination", top / "backup", released=programs.parent):
+        start_converting_router(lost, "router-1", programs)
         client = lost.redis()
         expect(0, lost, "config", "set", "split.rate", "4321")
         client.execute_command("KV.CREATE", "orders")
@@ -129,7 +131,7 @@ def backup(tmp_path_factory):
         client.set("greeting", "hello")
         for field, value in CART.items():
             client.hset("cart:9", field, value)
-        wait_for(lambda: b"cart:9" in client.execute_command("KV.TABLES"), what="a converted hash")
+        wait_for(lambda client=client: b"cart:9" in client.execute_command("KV.TABLES"), what="a converted hash")
         flush(lost)
         lost.kill(*lost.daemons)
     for path in data.glob("*-m-*"):
@@ -240,7 +242,7 @@ def test_a_damaged_object_fails_a_table_restore_and_its_dry_run(tmp_path):
         for path in large:
             flip_byte(path, 1000)
         [victim] = [path for path in large if "-c-" in path.name]
-        restore = ("restore-table", "orders", "--as", "copy", "--at")
+        restore = ("table", "restore", "orders", "--as", "copy", "--at")
         failed = expect(1, cluster, *restore, moment, "--wait")
         assert victim.name in failed.stdout + failed.stderr
         assert victim.name in expect(7, cluster, *restore, moment, "--dry-run").stderr
@@ -270,7 +272,7 @@ def secure_site(top, name, port):
         wait_for(lambda: kvctl("security", "status").returncode == 0, what="a controller")
         start("kvnode", "--data", top / f"{name}-node", "--controllers", controllers, "--join-controller", data,
               "--name", "n", "--listen-rpc", f"127.0.0.1:{free_port()}")
-        wait_for(lambda: kvctl("data-backup", "now").returncode == 0, 60, "a node")
+        wait_for(lambda: kvctl("backup", "now", "--scope", "data").returncode == 0, 60, "a node")
         yield kvctl
 
 
@@ -288,10 +290,10 @@ def test_revocations_come_back_and_a_shared_destination_is_only_read(tmp_path):
         fingerprint = re.search(r"[0-9a-fA-F:]{32,}", kvctl("security", "status").stdout)[0]
         for user in "kept", "revoked":
             kvctl("user", "add", user, "--role", "admin", *password).check_returncode()
-            laptop(user, "login", user, "--controllers", f"127.0.0.1:{port}", "--fingerprint", fingerprint,
+            laptop(user, "user", "login", user, "--controllers", f"127.0.0.1:{port}", "--fingerprint", fingerprint,
                    *password).check_returncode()
         kvctl("certs", "revoke", "user", "revoked", "--yes").check_returncode()
-        wait_for(lambda: kvctl("data-backup", "now").returncode == 0, 60, "a data backup")
+        wait_for(lambda: kvctl("backup", "now", "--scope", "data").returncode == 0, 60, "a data backup")
         kvctl("backup", "now").check_returncode()
     pattern = next((tmp_path / "data").glob("*-m-*")).name.lstrip(".")[:16] + "-*"
 
@@ -299,7 +301,7 @@ def test_revocations_come_back_and_a_shared_destination_is_only_read(tmp_path):
         return {path.name: path.read_bytes() for path in (tmp_path / "data").glob(pattern)}
     before = objects()
     with secure_site(tmp_path, "new", port) as kvctl:
-        restored = kvctl("restore", "--data", "--from", tmp_path / "lost-metadata")
+        restored = kvctl("backup", "restore", "--from", tmp_path / "lost-metadata")
         assert restored.returncode == 0, restored
         assert "orders" in laptop("kept", "table", "list").stdout
         assert laptop("revoked", "table", "list").returncode == 4

@@ -16,7 +16,7 @@ TABLES = {"ranged": (), "hashed": ("PARTITION", "HASH", "VRANGES", 8), "tree": (
 
 
 def records(cluster, table):
-    return sum(shard["records"] or 0 for shard in cluster.json("shards", table)["shards"])
+    return sum(shard["records"] or 0 for shard in cluster.json("shard", "list", table)["shards"])
 
 
 def wait_for_records(cluster, table, count):
@@ -85,7 +85,7 @@ def test_a_write_is_surveyed_without_reading_the_table(loaded, table):
 @pytest.mark.parametrize("table", ["ranged", "hashed", "tree"])
 def test_hlen_is_exact_and_reads_only_what_changed(loaded, table):
     client = loaded.redis()
-    groups = {shard["group"] for shard in loaded.json("shards", table)["shards"]}
+    groups = {shard["group"] for shard in loaded.json("shard", "list", table)["shards"]}
     before, pages = bytes_read(loaded), metric(loaded, "kvnode_lists_total")
     client.hset(table, "k0100+", "v")
     assert client.hlen(table) == RECORDS + 2
@@ -122,9 +122,9 @@ def test_hlen_of_a_hash_table_is_exact_during_and_after_a_move(tmp_path):
         count = 400
         client.hset("t", mapping={f"k{number}": os.urandom(8_000) for number in range(count)})
         assert client.hlen("t") == count
-        shard = cluster.json("shards", "t")["shards"][1]
+        shard = cluster.json("shard", "list", "t")["shards"][1]
         target = next(group["id"] for group in cluster.groups() if group["id"] != shard["group"])
-        operation = cluster.json("move", shard["id"], "--to", target, "--no-wait")["id"]
+        operation = cluster.json("shard", "move", shard["id"], "--to", target, "--no-wait")["id"]
         keys = {f"k{number}" for number in range(count)}
         for number in range(100_000):
             is_finished = cluster.json("ops", "show", operation)["finished"]
@@ -134,5 +134,5 @@ def test_hlen_of_a_hash_table_is_exact_during_and_after_a_move(tmp_path):
             assert client.hlen("t") == len(keys)
             if is_finished:
                 break
-        assert cluster.json("shards", "t")["shards"][1]["group"] == target
+        assert cluster.json("shard", "list", "t")["shards"][1]["group"] == target
         wait_for_records(cluster, "t", len(keys))

@@ -46,8 +46,8 @@ class Table:
         cluster.wait_until_equal()
 
     def start_move(self):
-        [shard] = self.cluster.json("shards", self.name)["shards"]
-        operation = self.cluster.json("move", shard["id"], "--no-wait")["id"]
+        [shard] = self.cluster.json("shard", "list", self.name)["shards"]
+        operation = self.cluster.json("shard", "move", shard["id"], "--no-wait")["id"]
         reach(self.cluster, operation, 1)
         return operation
 
@@ -69,7 +69,7 @@ class Table:
     def start_restore(self):
         moment = text(int(time.time() * 1000))
         self.cluster.store_everything(self.name)
-        return self.cluster.json("restore-table", self.name, "--at", moment,
+        return self.cluster.json("table", "restore", self.name, "--at", moment,
                                  "--as", self.name + "-copy", "--no-wait")["id"]
 
     def check(self, operation, step="done", suffix=""):
@@ -80,7 +80,7 @@ class Table:
         def leads():
             group = self.cluster.group_of(self.name)
             if group["leader"] != node:
-                self.cluster.kvctl("transfer", group["id"], node, "--wait")
+                self.cluster.kvctl("group", "transfer-leader", group["id"], node, "--wait")
             return group["leader"] == node
         wait_for(leads, 60, f"{node} to lead")
         self.compare()

@@ -109,10 +109,10 @@ def test_too_much_is_refused_whatever_is_watched(cluster):
 @pytest.mark.timing
 def test_conditions_in_a_shard_that_moves(cluster):
     """The former group has 3 s for all look-ups."""
-    [shard] = cluster.json("shards", "moving")["shards"]
+    [shard] = cluster.json("shard", "list", "moving")["shards"]
     source = cluster.group_of("moving")
     target = next(one["id"] for one in cluster.groups() if one["id"] != source["id"] and one["engine"] == source["engine"])
-    operation = cluster.json("move", shard["id"], "--to", target, "--no-wait")["id"]
+    operation = cluster.json("shard", "move", shard["id"], "--to", target, "--no-wait")["id"]
     wait_for(lambda: cluster.json("ops", "show", operation)["step"] == "copying", what="the copy")
     check_conditions(cluster, "moving")
     assert cluster.json("ops", "show", operation)["step"] == "copying"
@@ -146,7 +146,7 @@ def test_replicas_stay_equal_while_leaders_change(cluster):
     def lead_in_turn():
         for replica in cluster.group_of("resting")["replicas"]:
             if (group := cluster.group_of("resting"))["leader"] != replica["node"]:
-                do(cluster, "transfer", group["id"], replica["node"], "--wait")
+                do(cluster, "group", "transfer-leader", group["id"], replica["node"], "--wait")
             yield
 
     with ThreadPoolExecutor() as pool:

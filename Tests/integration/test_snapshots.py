@@ -5,7 +5,6 @@ import random
 
 import pytest
 from conftest import BINARIES, Cluster, _running, wait_for
-from harness.versions import FIRST, FORMATS
 
 SLOW_COPIES = {"KVNODE_LOG_CHECKPOINT": "4MiB", "KVNODE_LOG_RETAIN": "0", "KVNODE_COPY_RATE": "8MiB"}
 
@@ -57,7 +56,7 @@ class Table:
         self.cluster.wait_until_equal(120)
 
     def check_follower(self):
-        done = self.cluster.kvctl("transfer", self.cluster.group_of("t")["id"], self.lagging, "--wait")
+        done = self.cluster.kvctl("group", "transfer-leader", self.cluster.group_of("t")["id"], self.lagging, "--wait")
         assert done.returncode == 0, done.stderr
         held = dict(self.client.hscan_iter("t", count=100))
         assert not [key for key in held.keys() | self.records.keys() if held.get(key) != self.records.get(key)]
@@ -93,25 +92,25 @@ def test_doctor_advises_to_wait_for_a_snapshot(cluster):
 
 
 @pytest.mark.parametrize("older", ["sender", "receiver"])
-@pytest.mark.extended_cases("0.4-receiver")
-def test_snapshots_between_versions(tmp_path, released, older):
-    # From format version 6 on, spilled log entries would make the snapshot unnecessary.
-    no_spill = {"KVNODE_LOG_SPILL": "0"} if FORMATS[released.name] >= 6 else {}
+@pytest.mark.extended_cases("receiver")
+def test_snapshots_between_versions(tmp_path, latest_release, older):
+    # Spilled log entries would make the snapshot unnecessary.
+    no_spill = {"KVNODE_LOG_SPILL": "0"}
     cluster = Cluster(tmp_path / "cluster", "--groups", "1", environment=SLOW_COPIES | no_spill)
-    cluster.binaries = released / "programs"
+    cluster.binaries = latest_release / "programs"
     try:
         cluster.up()
+        cluster.wait_until_risen()
         table = Table(cluster, "LSM", 2048)
         cluster.binaries = BINARIES
         if older == "receiver":
             for node in {replica["node"] for replica in cluster.group_of("t")["replicas"]} - {table.lagging}:
                 cluster.kill(node)
                 cluster.start(node)
-            cluster.binaries = released / "programs"
+            cluster.binaries = latest_release / "programs"
         table.catch_up()
         begun, installed = table.logged("receiving a snapshot")[0], table.logged("snapshot_installed")[0]
-        # Snapshots of the first release do not advance.
-        assert (installed == begun) if released.name == FIRST else (installed > begun)
+        assert installed > begun
         table.check_follower()
     finally:
         cluster.down()

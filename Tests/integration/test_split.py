@@ -74,7 +74,7 @@ class Traffic:
 
 
 def shards(cluster, table="table"):
-    return cluster.json("shards", table)["shards"]
+    return cluster.json("shard", "list", table)["shards"]
 
 
 def start_split(cluster, *flags):
@@ -131,9 +131,9 @@ def test_split_and_move_under_load_costs_clients_nothing(fresh_cluster, settings
     # And back, and together again.
     moved = max((left, right), key=lambda one: one["epoch"])
     other = min((left, right), key=lambda one: one["epoch"])
-    back = cluster.kvctl("move", moved["id"], "--to", other["group"], "--wait")
+    back = cluster.kvctl("shard", "move", moved["id"], "--to", other["group"], "--wait")
     assert back.returncode == 0, back.stdout + back.stderr
-    merged = cluster.kvctl("merge", left["id"], "--wait")
+    merged = cluster.kvctl("shard", "merge", left["id"], "--wait")
     assert merged.returncode == 0, merged.stdout + merged.stderr
     assert len(shards(cluster)) == 1
     traffic.check()
@@ -235,5 +235,5 @@ def test_hot_table_is_split_by_the_controller_alone(fresh_cluster):
         wait_for(lambda: all(one["finished"] for one in operations(cluster)), 60, "quiet")
     traffic.check()
     traffic.assert_no_errors()
-    why = cluster.kvctl("why").stdout
+    why = cluster.kvctl("cluster", "why").stdout
     assert "requests/s" in why, why

@@ -27,7 +27,7 @@ class Table:
         self.cluster, self.name, self.contents = cluster, name, contents
 
     def shards(self):
-        return self.cluster.json("shards", self.name)["shards"]
+        return self.cluster.json("shard", "list", self.name)["shards"]
 
     def places(self):
         """Of the shards all but what is counted."""
@@ -85,7 +85,7 @@ def test_a_cut_and_a_merge(cluster, table):
     assert lower["end"] == upper["start"] == "k000100"
     assert lower["group"] == upper["group"] == shard["group"]
     table.check()
-    operation = do(cluster, "merge", lower["id"])
+    operation = do(cluster, "shard", "merge", lower["id"])
     assert operation["kind"] == "merge" and operation["work"]["neighbour"] == upper["id"]
     assert table.only()["end"] is None
     table.check()
@@ -94,7 +94,7 @@ def test_a_cut_and_a_merge(cluster, table):
 def test_a_move_and_the_way_back(cluster, table):
     shard = table.only()
     target = other_group(cluster, shard)
-    operation = do(cluster, "move", shard["id"], "--to", target)
+    operation = do(cluster, "shard", "move", shard["id"], "--to", target)
     assert operation["work"] | {"turned": False} == {
         "table": table.name, "shard": shard["id"], "moving": shard["id"],
         "source": shard["group"], "target": target, "turned": False}
@@ -105,7 +105,7 @@ def test_a_move_and_the_way_back(cluster, table):
     assert back["id"] != operation["id"]
     assert table.only()["group"] == shard["group"]
     table.check()
-    why = cluster.kvctl("why", "shard", shard["id"]).stdout
+    why = cluster.kvctl("cluster", "why", "shard", shard["id"]).stdout
     assert f"operation {operation['id']} " in why and f"operation {back['id']} " in why, why
 
 
@@ -121,7 +121,7 @@ def test_a_split_that_moves_one_half(cluster, table):
                   if one["id"] == operation["id"])
     assert listed == cluster.json("ops", "show", operation["id"]) == operation
     # A merge brings the neighbour back first.
-    merged = do(cluster, "merge", table.shards()[0]["id"])
+    merged = do(cluster, "shard", "merge", table.shards()[0]["id"])
     assert merged["work"]["neighbour"] and table.only()["end"] is None
     table.check()
 
@@ -133,7 +133,7 @@ def test_a_hash_table_is_cut_between_virtual_ranges(cluster):
     assert "hash:0 to hash:7" in refusal(cluster, "split", table.name, "--at", "hash:8")
     first, second = table.shards()[:2]
     assert (first["start"], first["end"], second["end"]) == ("hash:0", "hash:1", "hash:2")
-    do(cluster, "merge", first["id"])
+    do(cluster, "shard", "merge", first["id"])
     assert table.shard(first["id"])["end"] == "hash:2"
     plan = cluster.json("split", table.name, "--shard", first["id"], "--to", "none", "--dry-run")
     assert plan["arguments"]["at"] == "hash:1"
@@ -141,7 +141,7 @@ def test_a_hash_table_is_cut_between_virtual_ranges(cluster):
     assert table.shard(first["id"])["end"] == "hash:1"
     shard = table.shards()[0]
     target = other_group(cluster, shard)
-    do(cluster, "move", shard["id"], "--to", target)
+    do(cluster, "shard", "move", shard["id"], "--to", target)
     assert table.shard(shard["id"])["group"] == target
     table.check()
 
@@ -159,7 +159,7 @@ def test_a_dry_run_changes_nothing_and_says_all(cluster, table):
 
     def state():
         # Leaders may be spread meanwhile.
-        why = [one for one in cluster.json("why")["decisions"] if one["kind"] == "decision"]
+        why = [one for one in cluster.json("cluster", "why")["decisions"] if one["kind"] == "decision"]
         return cluster.json("ops", "list"), why, table.places()
     before = state()
     plan = cluster.json("split", table.name, "--at", "k000200", "--to",
@@ -182,7 +182,7 @@ def test_a_dry_run_changes_nothing_and_says_all(cluster, table):
     assert "at k000200" in twice.stdout and "only the last --at" in twice.stderr and "--at" not in text.stderr
     cut = cluster.json("split", table.name, "--at", "k000200", "--to", "none", "--dry-run")
     assert cut["bytes"] == 0 and cut["pause"] == "none" and cut["arguments"]["to"] == "none"
-    move = cluster.json("move", shard["id"], "--dry-run")
+    move = cluster.json("shard", "move", shard["id"], "--dry-run")
     target = move["arguments"]["to"]
     assert target == "new" or int(target) != shard["group"]
     # Nobody named it.
@@ -195,11 +195,11 @@ def test_a_plan_is_applied_and_only_once(cluster, table, tmp_path):
     plan = cluster.kvctl("split", table.name, "--at", "k000200", "--dry-run", "-o", "json").stdout
     file = tmp_path / "plan.json"
     file.write_text(plan)
-    operation = do(cluster, "apply", file)
+    operation = do(cluster, "ops", "apply", file)
     assert operation["kind"] == "split" and operation["work"]["shard"] == shard["id"]
     assert len(table.shards()) == 2
     table.check()
-    message = refusal(cluster, "apply", file)
+    message = refusal(cluster, "ops", "apply", file)
     assert "is out of date" in message and f"shard {shard['id']} had the keys" in message
     assert "--dry-run" in message
 
@@ -209,20 +209,20 @@ def test_a_plan_is_refused_when_the_world_moved(cluster, table, tmp_path):
     target = other_group(cluster, shard)
     plan = cluster.kvctl("split", table.name, "--at", "k000200", "--to", "none", "--dry-run",
                          "-o", "json").stdout
-    do(cluster, "move", shard["id"], "--to", target)
+    do(cluster, "shard", "move", shard["id"], "--to", target)
     before = table.places()
-    message = refusal(cluster, "apply", "-", input=plan)
+    message = refusal(cluster, "ops", "apply", "-", input=plan)
     assert f"shard {shard['id']} went from group {shard['group']} to group {target}" in message
     changed = json.loads(plan)
     changed["basis"] = {"cluster": changed["basis"]["cluster"], "shards": [], "groups": [],
                         "places": []}
-    message = refusal(cluster, "apply", "-", input=json.dumps(changed))
+    message = refusal(cluster, "ops", "apply", "-", input=json.dumps(changed))
     assert "would involve other shards or groups" in message, message
     changed = json.loads(plan)
     changed["basis"]["cluster"] = "0" * 16
-    assert "was made for cluster" in refusal(cluster, "apply", "-", input=json.dumps(changed))
+    assert "was made for cluster" in refusal(cluster, "ops", "apply", "-", input=json.dumps(changed))
     for broken in ('{"plan": 1}', '{"plan": 1, "verb": "split", "arguments": 7, "basis": {}}'):
-        message = refusal(cluster, "apply", "-", input=broken, code=2)
+        message = refusal(cluster, "ops", "apply", "-", input=broken, code=2)
         assert "not a plan" in message, message
     assert table.places() == before
     table.check()
@@ -234,22 +234,22 @@ def test_bad_requests_say_what_would_work(cluster, table):
         (["split", "nosuchtable"], "nosuchtable"),
         (["split", table.name, "--at", "k000100", "--to", "99"], "99"),
         (["split", table.name, "--shard", "999999"], "999999"),
-        (["move", shard["id"], "--to", shard["group"]], f"group {shard['group']}"),
-        (["move", "999999"], "999999"),
-        (["merge", shard["id"]], f"shard {shard['id']}"),
-        (["merge", "999999"], "999999"),
+        (["shard", "move", shard["id"], "--to", shard["group"]], f"group {shard['group']}"),
+        (["shard", "move", "999999"], "999999"),
+        (["shard", "merge", shard["id"]], f"shard {shard['id']}"),
+        (["shard", "merge", "999999"], "999999"),
         (["ops", "pause", "999999"], "kvctl ops list"),
         (["ops", "resume", "999999"], "kvctl ops list"),
         (["ops", "reverse", "999999"], "kvctl ops list"),
-        (["apply", "999999"], "kvctl ops list"),
-        (["apply", "999999", "--dry-run"], "kvctl ops list"),
-        (["why", "group", "999999"], "there are 1, "),
-        (["why", "shard", "999999"], "there is no shard 999999"),
-        (["why", "op", "999999"], "there is no operation 999999"),
-        (["drain", "node-4"], "there is nothing to drain"),
-        (["transfer", "999999", "node-1"], "there are 1, "),
+        (["ops", "apply", "999999"], "kvctl ops list"),
+        (["ops", "apply", "999999", "--dry-run"], "kvctl ops list"),
+        (["cluster", "why", "group", "999999"], "there are 1, "),
+        (["cluster", "why", "shard", "999999"], "there is no shard 999999"),
+        (["cluster", "why", "op", "999999"], "there is no operation 999999"),
+        (["node", "drain", "node-4"], "there is nothing to drain"),
+        (["group", "transfer-leader", "999999", "node-1"], "there are 1, "),
         (["replace", "node-4", "--dry-run"], "nothing to replace"),
-        (["transfer", "1", "node-4", "--dry-run"], "holds no replica of group 1"),
+        (["group", "transfer-leader", "1", "node-4", "--dry-run"], "holds no replica of group 1"),
     ]
     for words, text in refused:
         result = cluster.kvctl(*words)
@@ -279,11 +279,11 @@ def test_dry_runs_of_operations_on_nodes(cluster, table):
     group = cluster.groups()[0]
     next_leader = next(replica["node"] for replica in group["replicas"]
                        if replica["node"] != group["leader"])
-    plan = cluster.json("transfer", group["id"], next_leader, "--dry-run")
+    plan = cluster.json("group", "transfer-leader", group["id"], next_leader, "--dry-run")
     assert plan["basis"]["groups"][0]["leader"] == group["leader"]
     assert plan["bytes"] == 0
     # Three nodes and a spare: nobody else can take the replicas over.
-    result = cluster.kvctl("drain", "node-1", "--dry-run", "-o", "json")
+    result = cluster.kvctl("node", "drain", "node-1", "--dry-run", "-o", "json")
     if result.returncode == 0:
         assert json.loads(result.stdout)["verb"] == "drain"
     else:
@@ -306,7 +306,7 @@ def test_operations_are_counted(cluster, table):
     shard = table.only()
     before = ended("split"), ended("move"), figures(cluster)["kvcontroller_copied_records_total"]
     do(cluster, "split", table.name, "--at", "k000100", "--to", "none")
-    do(cluster, "move", shard["id"], "--to", other_group(cluster, shard))
+    do(cluster, "shard", "move", shard["id"], "--to", other_group(cluster, shard))
     # Those of the test before may be counted only now.
     wait_for(lambda: ended("split") > before[0] and ended("move") > before[1],
              what="counted operations")
@@ -330,7 +330,7 @@ def slow_cluster(tmp_path):
 def start_slow_move(cluster):
     table = make(cluster, "slow", records=4000, size=500)
     shard = wait_for(lambda: (one := table.only())["bytes"] and one, what="a first count")
-    operation = begin(cluster, "move", shard["id"], "--to", other_group(cluster, shard))
+    operation = begin(cluster, "shard", "move", shard["id"], "--to", other_group(cluster, shard))
     wait_for(lambda: show(cluster, operation)["step"] == "copying", what="the copy")
     return table, shard, operation
 
@@ -342,7 +342,7 @@ def show(cluster, operation):
 def test_pause_resume_and_cancel_of_a_copy(slow_cluster):
     cluster = slow_cluster
     table, shard, operation = start_slow_move(cluster)
-    message = refusal(cluster, "move", shard["id"])
+    message = refusal(cluster, "shard", "move", shard["id"])
     assert f"operation {operation['id']}" in message and "ops cancel" in message, message
 
     paused = json.loads(cluster.kvctl("ops", "pause", operation["id"], "-o", "json").stdout)
@@ -380,7 +380,7 @@ def test_reverse_of_a_copy_under_way(slow_cluster):
     assert table.only()["group"] == shard["group"]
     table.check()
     wait_for(lambda: cluster.kvctl("doctor").returncode in (0, 5), what="an answer")
-    decisions = cluster.json("why", "op", operation["id"])["decisions"]
+    decisions = cluster.json("cluster", "why", "op", operation["id"])["decisions"]
     assert {decision["operation"] for decision in decisions} == {operation["id"]}
 
 
@@ -392,7 +392,7 @@ def test_load_is_shown(fresh_cluster):
     def loaded():
         for _ in range(200):
             client.hget("busy", "k000001")
-        top = cluster.json("top")
+        top = cluster.json("load", "top")
         return next((one for one in top["shards"] if one["table"] == "busy"
                      and one["reads"] > 0), None)
     line = wait_for(loaded, what="load of the shard")
@@ -401,5 +401,5 @@ def test_load_is_shown(fresh_cluster):
     assert {"reads", "writes"} <= set(shard)
     group = next(one for one in cluster.groups() if one["id"] == shard["group"])
     assert {"reads", "writes"} <= set(group)
-    text = cluster.kvctl("top").stdout
+    text = cluster.kvctl("load", "top").stdout
     assert "busy" in text and "OPS/S" in text and "HOTTEST KEY" in text

@@ -24,7 +24,7 @@ STALL_SECONDS = 10
 
 
 def state_of(cluster, name):
-    return next(node["state"] for node in cluster.json("nodes")["nodes"] if node["name"] == name)
+    return next(node["state"] for node in cluster.json("node", "list")["nodes"] if node["name"] == name)
 
 
 def leads_elsewhere(cluster, table, old):
@@ -32,7 +32,7 @@ def leads_elsewhere(cluster, table, old):
 
 
 def decisions(cluster):
-    return [entry["text"] for entry in cluster.json("why", "--limit", "200")["decisions"]]
+    return [entry["text"] for entry in cluster.json("cluster", "why", "--limit", "200")["decisions"]]
 
 
 class Stopwatch:
@@ -227,7 +227,7 @@ def test_a_follower_whose_engine_stalls_does_not_fill_its_memory(stallable_clust
     assert 256 << 20 < value(daemon, "kvnode_retained_log_bytes") < 420 << 20
     cluster.unstall()
     cluster.wait_until_equal(60)
-    assert cluster.kvctl("transfer", cluster.group_of("t")["id"], follower, "--wait").returncode == 0
+    assert cluster.kvctl("group", "transfer-leader", cluster.group_of("t")["id"], follower, "--wait").returncode == 0
     assert [client.hget("t", key)[:4] for key in range(10)] == [b"%04d" % number for number in range(690, 700)]
 
 

@@ -159,7 +159,7 @@ def test_dropped_table_gives_its_space_back(fresh_cluster, engine):
     client.delete("dropped")
 
     def records():
-        shards = fresh_cluster.json("shards")["shards"]
+        shards = fresh_cluster.json("shard", "list")["shards"]
         return {shard["table"] for shard in shards}
     wait_for(lambda: records() == {"kept"}, what="the end of the dropped table's shards")
     if engine == "LSM":
@@ -207,7 +207,7 @@ def test_groups_use_every_data_directory(small_log_cluster):
     records = fill(client, "t", 2000)
 
     def are_used():
-        for node in cluster.json("nodes")["nodes"]:
+        for node in cluster.json("node", "list")["nodes"]:
             if node["state"] == "up":
                 assert len(node["disks"]) == 2
                 assert all(disk["dataBytes"] > 0 for disk in node["disks"]), node
@@ -289,7 +289,7 @@ def test_record_overhead_is_within_thirty_bytes(cluster, partition, overhead):
     payload = sum(len(key) + len(value) for key, value in records.items())
 
     def counted():
-        shards = cluster.json("shards", table)["shards"]
+        shards = cluster.json("shard", "list", table)["shards"]
         return (sum(shard["records"] or 0 for shard in shards) == len(records)
                 and sum(shard["bytes"] or 0 for shard in shards))
     total = wait_for(counted, what="the count of all records")

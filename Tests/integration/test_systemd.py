@@ -11,7 +11,8 @@ from pathlib import Path
 
 import pytest
 from conftest import REPOSITORY
-from harness.releases import COMMITS, packages_of, require_release
+from harness.releases import packages_of, require_release
+from harness.versions import LATEST
 from harness.skips import require_privileges
 
 HERE = Path(__file__).parent
@@ -84,10 +85,9 @@ def test_runbooks_under_systemd(name, runbook_results):
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("version", COMMITS)
-def test_released_programs_come_back_and_are_upgraded_again(version, packages, tmp_path):
-    require_release(version)
-    results = run_checks("upgrade_checks", packages, tmp_path, packages_of(version))
+def test_released_programs_come_back_and_are_upgraded_again(packages, tmp_path):
+    require_release(LATEST)
+    results = run_checks("upgrade_checks", packages, tmp_path, packages_of(LATEST))
     for name in {*results, "removal_stops_and_purge_keeps_the_data"}:
         assert_passed(name, results)
 

@@ -20,9 +20,8 @@ COMMON_MAX = 14
 LARGE = 2 << 20
 #: A screen of 80 by 25: sentences are not broken, and some name several keys.
 WIDTH_MAX = 2000
-#: Last words of commands. Not `audit`, which quotes requests as they came, nor `list`, which prints records.
-VIEWS = {"status", "list", "show", "describe", "nodes", "groups", "shards", "top", "who", "slow", "heat", "doctor", "story", "events",
-         "why"}
+#: Last words of commands. Not `audit list`, which quotes requests as they came, nor `record list`, which prints records.
+VIEWS = {"status", "list", "show", "describe", "top", "who", "slow", "heat", "doctor", "events", "why"}
 REFUSED = 7
 
 
@@ -46,7 +45,7 @@ class Table:
                 client.hset(name, key, value)
 
     def shards(self):
-        return self.cluster.json("shards", self.name)["shards"]
+        return self.cluster.json("shard", "list", self.name)["shards"]
 
     def draw_cut(self):
         """At an end of what there may be, at a bound that there is, or somewhere between."""
@@ -94,7 +93,7 @@ def views(cluster, tables):
     names = {"table": [table.name for table in tables], "operation": [str(one["id"]) for one in cluster.json("ops", "list")["operations"]]}
     for command in cluster.json("help")["commands"]:
         words = command["name"].split()
-        if words[-1] in VIEWS and words not in (["list"], ["record", "list"], ["audit", "list"]):
+        if words[-1] in VIEWS and words not in (["record", "list"], ["audit", "list"]):
             words += ["--once"] * any(flag["name"] == "once" for flag in command["flags"])
             yield words
             for argument in command["arguments"][:1]:

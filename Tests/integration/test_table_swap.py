@@ -23,7 +23,7 @@ KINDS = {
 
 def succeed(cluster, *words):
     result = cluster.kvctl(*words)
-    assert result.returncode == 0, f"{words}: {result.stdout}{result.stderr}\n{cluster.kvctl('why').stdout}"
+    assert result.returncode == 0, f"{words}: {result.stdout}{result.stderr}\n{cluster.kvctl('cluster', 'why').stdout}"
     return result
 
 
@@ -131,13 +131,13 @@ def test_a_plan_applies_once_and_the_swap_can_be_undone(cluster, tmp_path):
         client.set("plain", 1)
         plan.write_text(succeed(cluster, "table", "swap", live, copy, "--dry-run", "-o", "json").stdout)
         assert client.hget(live, "a") == b"old"
-        operation = json.loads(succeed(cluster, "apply", plan, "--wait", "-o", "json").stdout)
+        operation = json.loads(succeed(cluster, "ops", "apply", plan, "--wait", "-o", "json").stdout)
         assert (operation["kind"], operation["tables"]) == ("swapTables", [live, copy])
-        assert cluster.kvctl("apply", plan).returncode != 0
+        assert cluster.kvctl("ops", "apply", plan).returncode != 0
         assert client.hget(live, "a") == b"new"
         succeed(cluster, *operation["undo"].split()[1:])
         assert client.hget(live, "a") == b"old"
-        assert cluster.json("audit")["commands"][-1]["verb"] == "table.swap"
+        assert cluster.json("audit", "list")["commands"][-1]["verb"] == "table.swap"
 
         # A drop frees the table's present name, and only that.
         succeed(cluster, "table", "swap", live, copy)
@@ -170,7 +170,7 @@ def test_shards_move_before_and_after_a_swap(cluster):
     live, copy = create_pair(cluster, "moved")
     succeed(cluster, "split", live, "--at", "m", "--wait")
     succeed(cluster, "table", "swap", live, copy)
-    succeed(cluster, "merge", str(cluster.json("table", "describe", copy)["shards"][0]["id"]), "--wait")
+    succeed(cluster, "shard", "merge", str(cluster.json("table", "describe", copy)["shards"][0]["id"]), "--wait")
     succeed(cluster, "split", live, "--at", "m", "--wait")
     with cluster.redis() as client:
         assert (client.hvals(live), client.hvals(copy)) == ([b"new"] * 2, [b"old"] * 2)
@@ -202,16 +202,16 @@ def test_restores_follow_the_names(tmp_path):
         cluster.up()
         cluster.redis().execute_command("KV.CREATE", "t")
         good, bad = write("good"), write("bad")
-        cluster.work("restore-table", "t", "--at", good, "--as", "copy", "--wait")
+        cluster.work("table", "restore", "t", "--at", good, "--as", "copy", "--wait")
         cluster.work("table", "swap", "t", "copy")
         later = write("later")
         for moment, name in ((bad, "bad"), (later, "later")):
-            cluster.work("restore-table", "t", "--at", moment, "--as", name, "--wait")
+            cluster.work("table", "restore", "t", "--at", moment, "--as", name, "--wait")
             assert cluster.records(name).keys() == {b"good", name.encode()}
         cluster.store_everything("t")
         cluster.down("--wipe", "--yes")
         second.up()
-        second.work("restore", "--data", "--from", cluster.metadata)
+        second.work("backup", "restore", "--from", cluster.metadata)
         assert second.records("t").keys() == {b"good", b"later"}
         assert second.records("copy").keys() == {b"good", b"bad"}
     finally:

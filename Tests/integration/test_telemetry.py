@@ -12,8 +12,7 @@ import pytest
 import redis
 from admin_client import AdminClient
 from conftest import BINARIES, Clock, Cluster, preloadable, run, running, wait_for
-from fake_cluster import HELLO, HIGHEST, blob, frame, sequence
-from harness.versions import FORMATS
+from fake_cluster import HELLO, blob, frame, sequence
 from mixed_cluster import MixedCluster
 
 STEP = 10
@@ -81,7 +80,7 @@ def test_rates_and_percentiles_agree_with_kvbench(stallable_cluster):
 
     router = point(cluster, step, node="router-1")
     assert (router["requests"], router["diskTotal"]) == (seen["requests"], None)
-    views = cluster.json("nodes")["nodes"]
+    views = cluster.json("node", "list")["nodes"]
     nodes = [point(cluster, step, node=view["name"]) for view in views]
     assert sum(node["requests"] for node in nodes) == pytest.approx(seen["requests"], rel=0.1)
     assert [node["diskTotal"] for node in nodes] == [view["disks"][0]["totalBytes"] for view in views]
@@ -103,7 +102,7 @@ def test_arguments_and_malformed_reports(fresh_cluster):
         hello = struct.pack("<BQII", 2, 0, 0, 0) + blob(name) + sequence([])
         host, _, port = cluster.daemons["controller-1"]["rpc"].rpartition(":")
         with socket.create_connection((host, int(port)), timeout=20) as connection:
-            connection.sendall(frame(HELLO, hello, (1, HIGHEST)) + frame(wire.TELEMETRY, body) + frame(wire.TELEMETRY, body[:-1]))
+            connection.sendall(frame(HELLO, hello) + frame(wire.TELEMETRY, body) + frame(wire.TELEMETRY, body[:-1]))
             while connection.recv(65536):
                 pass
 
@@ -203,9 +202,9 @@ def test_lag_and_copy_traffic(fresh_cluster):
     assert seen["cpu"] is None
     cluster.start(follower)
     cluster.wait_until_equal()
-    shard = next(one for one in cluster.json("shards")["shards"] if one["table"] == "t")
+    shard = next(one for one in cluster.json("shard", "list")["shards"] if one["table"] == "t")
     target = next(one for one in cluster.groups() if one["id"] != group["id"])
-    moved = cluster.kvctl("move", shard["id"], "--to", target["id"], "--wait")
+    moved = cluster.kvctl("shard", "move", shard["id"], "--to", target["id"], "--wait")
     assert moved.returncode == 0, moved.stderr
     wait_for(lambda: total(cluster, "copy") >= 200 * 10_000, 60, "the copy")
 
@@ -222,15 +221,13 @@ def test_wall_clock_step_moves_the_history(tmp_path):
 
 
 @pytest.mark.extended
-def test_released_daemons_take_part_from_format_version_6(tmp_path, released):
-    with running(MixedCluster(tmp_path / "cluster", released / "programs")) as cluster:
+def test_released_daemons_take_part(tmp_path, latest_release):
+    with running(MixedCluster(tmp_path / "cluster", latest_release / "programs")) as cluster:
+        cluster.wait_until_risen()
         cluster.exchange(BINARIES, "node-1", "router-1")
         time.sleep(3 * wire.INTERVAL)
         for name in ("node-1", "router-1"):
             assert "unknown frame" not in (cluster.directory / "logs" / f"{name}.log").read_text()
         cluster.exchange(BINARIES, "controller-1", "controller-2", "controller-3")
         wait_for(lambda: points(cluster, node="node-1") and points(cluster, node="router-1"), what="their series")
-        if FORMATS[released.name] < 6:
-            assert points(cluster, node="node-2") == points(cluster, node="router-2") == {}
-        else:
-            wait_for(lambda: points(cluster, node="node-2") and points(cluster, node="router-2"), what="the others' series")
+        wait_for(lambda: points(cluster, node="node-2") and points(cluster, node="router-2"), what="the others' series")

@@ -64,7 +64,7 @@ def authority(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def router(authority, tmp_path_factory):
-    directory, fake = tmp_path_factory.mktemp("router"), FakeCluster(level=2, tables=[NAMES])
+    directory, fake = tmp_path_factory.mktemp("router"), FakeCluster(tables=[NAMES])
     router = Security(fake, directory, authority).start(directory / "router.log")
     yield router
     router.stop()
@@ -129,7 +129,7 @@ def test_kvctl_reads_past_padding_empty_records_and_tickets(authority, tmp_path)
     greeting = frame(HELLO, hello(3, 0, "arrived-intact"))
     with socket.create_server(("127.0.0.1", 0)) as listener, ThreadPoolExecutor() as pool:
         listener.settimeout(20)
-        result = pool.submit(run, "kvctl", "groups", "--controllers", f"127.0.0.1:{listener.getsockname()[1]}", "--identity", tmp_path)
+        result = pool.submit(run, "kvctl", "group", "list", "--controllers", f"127.0.0.1:{listener.getsockname()[1]}", "--identity", tmp_path)
         with context.wrap_socket(listener.accept()[0], server_side=True) as server:
             server.recv(1_000)
             RecordWriter(server).send(

@@ -1,4 +1,4 @@
-"""`kvctl debug bundle` and `kvctl wait`: on a cluster that is well, and on one that is not."""
+"""`kvctl debug bundle` and `kvctl cluster wait`: on a cluster that is well, and on one that is not."""
 
 import json
 import tarfile
@@ -64,13 +64,13 @@ def test_a_bundle_overwrites_nothing_and_says_where_it_cannot_be(cluster, tmp_pa
 
 def test_waiting_ends_when_the_cluster_is_healthy(fresh_cluster):
     cluster = fresh_cluster
-    assert cluster.kvctl("wait").stdout == "healthy\n"
-    assert cluster.json("wait", "--for", "idle") == {"idle": True}
+    assert cluster.kvctl("cluster", "wait").stdout == "healthy\n"
+    assert cluster.json("cluster", "wait", "--for", "idle") == {"idle": True}
     cluster.kill("node-2")
-    late = cluster.kvctl("wait", "--timeout", "1s")
+    late = cluster.kvctl("cluster", "wait", "--timeout", "1s")
     assert late.returncode == 6 and "not healthy after 1 s" in late.stderr and late.stdout == ""
     waiting = []
-    thread = threading.Thread(target=lambda: waiting.append(cluster.kvctl("wait", timeout=60)))
+    thread = threading.Thread(target=lambda: waiting.append(cluster.kvctl("cluster", "wait", timeout=60)))
     thread.start()
     cluster.start("node-2")
     thread.join()
@@ -83,9 +83,9 @@ def test_waiting_ends_when_nothing_is_under_way(fresh_cluster):
     # A spare that does not answer keeps the operation where it is.
     cluster.pause("node-4")
     replacement = cluster.kvctl("replace", "--group", "1", "--replica", "node-2", "--no-wait")
-    busy = cluster.kvctl("wait", "--for", "idle", "--timeout", "1s")
+    busy = cluster.kvctl("cluster", "wait", "--for", "idle", "--timeout", "1s")
     cluster.resume("node-4")
     assert replacement.returncode == 0, replacement.stderr
     assert busy.returncode == 6 and "1 operation under way" in busy.stderr
-    assert cluster.kvctl("wait", "--for", "idle", timeout=60).stdout == "idle\n"
+    assert cluster.kvctl("cluster", "wait", "--for", "idle", timeout=60).stdout == "idle\n"
     assert [one["finished"] for one in cluster.json("ops", "list")["operations"]] == [True]

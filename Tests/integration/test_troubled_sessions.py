@@ -67,8 +67,8 @@ def paused_operation(cluster, source):
     with contextlib.closing(Session(cluster.resp_port)) as session:
         for number in range(100):
             surely(session, b"HSET", NAMES[0], b"bulk%02d" % number, source.randbytes(3_000))
-    shard = cluster.json("shards", "t")["shards"][0]["id"]
-    begun = cluster.kvctl(*source.choice([["move", shard], ["split", "t", "--at", "bulk50"]]), "--no-wait", "-o", "json")
+    shard = cluster.json("shard", "list", "t")["shards"][0]["id"]
+    begun = cluster.kvctl(*source.choice([["shard", "move", shard], ["split", "t", "--at", "bulk50"]]), "--no-wait", "-o", "json")
     assert begun.returncode == 0, begun.stderr
     operation = json.loads(begun.stdout)["id"]
     cluster.kvctl("ops", "pause", operation)
@@ -176,7 +176,7 @@ def test_errors_keep_their_meaning_and_their_time(cluster, trouble):
                 if word == "ERR":
                     wrong.setdefault((words[0], str(error)), words)
     cluster.wait_until_healthy(60)
-    idle = cluster.kvctl("wait", "--for", "idle")
+    idle = cluster.kvctl("cluster", "wait", "--for", "idle")
     assert idle.returncode == 0, idle.stderr
     right = {error: shortened(words) for (_, error), words in wrong.items() if not can_be_wrong(session, words)}
     assert not right, f"answers to commands that are right, seed {SEED}: {right}"

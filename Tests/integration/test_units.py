@@ -208,7 +208,7 @@ def test_zsh_completion(line, word, tmp_path):
     assert word in found.stdout.split(), found
 
 
-@pytest.mark.parametrize("line, word", [*COMPLETED, ("kvctl apply ", "plan.json")])
+@pytest.mark.parametrize("line, word", [*COMPLETED, ("kvctl ops apply ", "plan.json")])
 def test_fish_completion(line, word, tmp_path):
     """Where kvctl has nothing to say, files are offered."""
     needs("fish")

@@ -8,10 +8,11 @@ from functools import partial
 from pathlib import Path
 
 import pytest
-from conftest import BINARIES, wait_for
-from harness.releases import FIRST, only_first_release
+from conftest import BINARIES, Cluster, running, wait_for
+from harness.versions import LOWEST_FORMAT, VERSION
 from mixed_cluster import MixedCluster
 from test_metrics import fetch, programs
+from test_quotas import send
 from test_split import Traffic, assert_tiled, shards
 from test_storage import fill, follower_of
 
@@ -27,27 +28,26 @@ CLIENTS = 8
 
 #: Questions to kvctl whose answers programs read.
 QUESTIONS = [question.split() for question in (
-    "wait", "status", "nodes", "groups", "shards table", "top --once", "doctor", "why", "version",
-    "table list", "table describe table", "get table a000000", "list table --limit 2", "ops list",
+    "cluster wait", "status", "node list", "group list", "shard list table", "load top --once", "doctor", "cluster why", "version",
+    "table list", "table describe table", "record get table a000000", "record list table --limit 2", "ops list",
     "ops show 1", "ops watch 1", "config list", "config get repair", "controller list", "metadata show",
-    "backup status", "backup list", "backup show", "backup verify", "audit", "audit verify",
+    "backup status", "backup list", "backup show", "backup verify", "audit list", "audit verify",
     "node scrub node-1 --status", "playground status", "split table --dry-run", "replace node-1 --dry-run",
-    "drain node-1 --dry-run", "get table nowhere", "get nowhere a",
+    "node drain node-1 --dry-run", "record get table nowhere", "record get nowhere a",
     "table create table", "table describe nowhere", "ops show 999", "config set repair nonsense",
-    "replace nowhere", "split table --shard 999", "merge 999", "transfer 1 nowhere")]
+    "replace nowhere", "split table --shard 999", "shard merge 999", "group transfer-leader 1 nowhere")]
 
 
 @pytest.fixture
-def mixed(tmp_path, released, request):
+def mixed(tmp_path, latest_release, request):
     """A cluster of released programs alone."""
-    cluster = MixedCluster(tmp_path / "cluster", released / "programs",
+    cluster = MixedCluster(tmp_path / "cluster", latest_release / "programs",
                            "--backup-to", str(tmp_path / "backup"), *getattr(request, "param", ()))
     try:
         cluster.up()
-        if released.name != FIRST:
-            cluster.wait_until_risen()
-            # While the level of a new cluster rises, its controllers poll each other, with a connection each time.
-            cluster.connects.write_text("")
+        cluster.wait_until_risen()
+        # While the level of a new cluster rises, its controllers poll each other, with a connection each time.
+        cluster.connects.write_text("")
         # What moves away is compared and deleted at once.
         do(cluster, "config", "set", "release.after", "0s")
         yield cluster
@@ -73,7 +73,7 @@ def move_records(cluster):
     """Splits the table over both groups, and joins it again."""
     do(cluster, "split", "table", "--at", "k012", "--to", 3 - shards(cluster)[0]["group"], "--wait")
     left = min(shards(cluster), key=lambda one: one["start"])
-    do(cluster, "merge", left["id"], "--wait")
+    do(cluster, "shard", "merge", left["id"], "--wait")
     assert_tiled(cluster)
 
 
@@ -95,7 +95,7 @@ def ask_everything(cluster):
     def ask(question):
         result = cluster.kvctl(*question, "-o", "json")
         # Parts of the load's document are there only while enough requests were sampled, and while one key is hot.
-        if question[0] != "top" or ("median" in result.stdout and "hottest" in result.stdout):
+        if "top" not in question or ("median" in result.stdout and "hottest" in result.stdout):
             return result
         if "median" in result.stdout:
             shard = next(one for one in json.loads(result.stdout)["shards"] if "median" in one)
@@ -176,53 +176,81 @@ def test_upgrade_and_way_back(mixed, order):
     assert old <= new, old - new
 
 
-@only_first_release
-def test_an_engine_ahead_of_its_log_is_a_loss_from_now_on(mixed):
-    """The released programs leave one so when they end while they take a snapshot over, and go on from there.
+def test_an_engine_ahead_of_its_log_is_a_loss_from_now_on(tmp_path, first_release):
+    """The programs of the first release leave one so when they end while they take a snapshot over, and go on from there.
     Today's tell that from a log that was put back, once they have started with the store."""
-    client = mixed.redis()
-    client.execute_command("KV.CREATE", "table")
-    fill(client, "table", 100)
-    node = follower_of(mixed, "table")
-    log = Path(mixed.daemons[node]["data"][0], "log")
-    said = mixed.directory / "logs" / f"{node}.log"
-    do(mixed, "playground", "stop", node)
-    old = shutil.copytree(log, mixed.directory / "old-log")
+    cluster = Cluster(tmp_path / "cluster")
+    cluster.binaries = first_release / "programs"
+    with running(cluster):
+        cluster.redis().execute_command("KV.CREATE", "table")
+        fill(cluster.redis(), "table", 100)
+        node = follower_of(cluster, "table")
+        log = Path(cluster.daemons[node]["data"][0], "log")
+        said = cluster.directory / "logs" / f"{node}.log"
+        do(cluster, "playground", "stop", node)
+        old = shutil.copytree(log, cluster.directory / "old-log")
 
-    def write_and_put_back(prefix):
-        mixed.start(node)
-        fill(client, "table", 100, prefix=prefix)
-        mixed.wait_until_equal()
-        do(mixed, "playground", "stop", node)
-        shutil.rmtree(log)
-        shutil.copytree(old, log)
-    write_and_put_back("released")
-    mixed.binaries = BINARIES
-    write_and_put_back("today")
-    assert "replica stopped" not in said.read_text()
-    mixed.kvctl("playground", "start", node)
-    wait_for(lambda: "replica stopped" in said.read_text(), what="the replica's end")
+        def write_and_put_back(prefix):
+            fill(cluster.redis(), "table", 100, prefix=prefix)
+            cluster.wait_until_equal()
+            do(cluster, "playground", "stop", node)
+            shutil.rmtree(log)
+            shutil.copytree(old, log)
+        cluster.start(node)
+        write_and_put_back("released")
+        cluster.down()
+        cluster.binaries = BINARIES
+        cluster.up()
+        write_and_put_back("today")
+        assert "replica stopped" not in said.read_text()
+        cluster.kvctl("playground", "start", node)
+        wait_for(lambda: "replica stopped" in said.read_text(), what="the replica's end")
 
 
-def test_an_old_node_when_the_level_has_risen(upgraded_cluster, first_release, tmp_path):
+@pytest.mark.extended
+def test_an_old_router_that_misses_the_finalization_stops_serving(mixed):
+    new, old = mixed.redis().by_router
+    old.execute_command("KV.CREATE", "t")
+    old.hset("t", "k", "v")
+    mixed.exchange(BINARIES, "router-1", *CONTROLLERS, *NODES)
+    assert "router-2" in mixed.kvctl("upgrade", "finalize", "--yes").stderr
+    do(mixed, "cluster", "wait")
+
+    # It keeps its map and its connections to the nodes.
+    assert old.hget("t", "k") == b"v"
+    mixed.pause("router-2")
+    try:
+        for name in CONTROLLERS:
+            do(mixed, "playground", "stop", name)
+            mixed.start(name)
+        wait_for(lambda: mixed.kvctl("upgrade", "finalize", "--yes").returncode == 0, what="the finalization")
+        assert wait_for(lambda: new.hget("t", "k")) == b"v"
+    finally:
+        mixed.resume("router-2")
+    wait_for(lambda: isinstance(send(old, "HGET t k")[0], Exception), 15, "the old router to stop serving")
+    mixed.exchange(BINARIES, "router-2")
+    assert wait_for(lambda: old.hget("t", "k")) == b"v"
+
+
+def test_an_old_node_when_the_level_has_risen(upgraded_cluster, latest_release, tmp_path):
     """It is refused by name, loses nothing, and goes on when its new program is back."""
     cluster, data = upgraded_cluster, upgraded_cluster.directory / "node-2/data"
     with Traffic(cluster, records=2_000, pause=0.01) as traffic:
-        do(cluster, "upgrade", "finish", "--yes")
+        do(cluster, "upgrade", "finalize", "--yes")
         do(cluster, "playground", "stop", "node-2")
         before = {path: path.read_bytes() for path in data.rglob("*") if path.is_file()}
-        cluster.binaries = first_release / "programs"
+        cluster.binaries = latest_release / "programs"
         refused = cluster.kvctl("playground", "start", "node-2")
         cluster.binaries = BINARIES
-        assert refused.returncode == 1 and "of another version" in refused.stderr, refused.stderr
+        assert refused.returncode == 1 and f"Install {VERSION} or later" in refused.stderr, refused.stderr
         assert {path: path.read_bytes() for path in data.rglob("*") if path.is_file()} == before
         # One that has no data to tell by.
         log = tmp_path / "node-9.log"
         with log.open("w") as output, subprocess.Popen(
-                [first_release / "programs/kvnode", "--name=node-9", f"--data={tmp_path / 'node-9'}",
+                [latest_release / "programs/kvnode", "--name=node-9", f"--data={tmp_path / 'node-9'}",
                  "--listen-rpc=127.0.0.1:0", f"--controllers={cluster.info['controllers'][0]['rpc']}"],
                 stderr=output) as newcomer:
-            wait_for(lambda: "node-9 supports format versions up to 1" in log.read_text(), what="the refusal")
+            wait_for(lambda: f"node-9 supports format versions up to {LOWEST_FORMAT}" in log.read_text(), what="the refusal")
             newcomer.kill()
         cluster.start("node-2")
         cluster.wait_until_caught_up()

@@ -1,23 +1,21 @@
 """A cluster of released programs is upgraded daemon by daemon, in a drawn order, and its level rises, each step amid two
-faults, while clients write, read, delete and compare, and an operator has shards and replicas moved. If the release has
-collections, they are changed too, and restored afterwards. Then the cluster meets a round of test_chaos,
+faults, while clients write, read, delete and compare, and an operator has shards and replicas moved. Collections
+are changed too, and restored afterwards. Then the cluster meets a round of test_chaos,
 with logs and engines that the released programs have begun.
 
-`make test-all` does so with one cluster of each release, `make chaos MINUTES=60 SEED=7` with several.
+`make test-all` does so with one cluster of the latest release, `make chaos MINUTES=60 SEED=7` with several.
 """
 
 import math
 import random
 import signal
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
 from collection_clients import Collections, create_sharded_database
 from conftest import BINARIES, wait_for
-from fake_cluster import HIGHEST
-from harness.versions import FIRST, FORMATS
+from harness.versions import LOWEST_FORMAT
 from ledger import Comparer, Ledger
 from test_chaos import (
     MINUTES,
@@ -43,23 +41,19 @@ MINUTES_PER_UPGRADE = 20
 
 
 class Upgraded(BatteredNetwork):
-    #: Until the upgrade is finished. The first release is known not to get over the first three; the last has to be
-    #: repaired before the next fault.
+    #: Until the upgrade is finished. The disks are not small ones of their own, and the other faults have to be
+    #: repaired before the next one.
     WITHOUT = ("disk full", "disk rots", "disk put back", "node wiped")
 
     def __init__(self, directory, released):
         super().__init__(directory)
         self.programs = dict.fromkeys(self.HOSTS, released / "programs")
-        self.release = released.name
 
     def command(self, name):
         if self.programs[name] == BINARIES:
             return super().command(name)
-        # The first release has no backup of the data.
-        unset = [f"--unset={variable}" for variable in self.environment
-                 if "DATA_BACKUP" in variable and self.release == FIRST]
-        return ["env", *unset, *(self.programs[name] / word.name if getattr(word, "parent", None) == BINARIES else word
-                                 for word in super().command(name))]
+        return [self.programs[name] / word.name if getattr(word, "parent", None) == BINARIES else word
+                for word in super().command(name)]
 
     def upgrade(self, name):
         wait_for(lambda: Path(f"/proc/{self.pid(name)}/exe").resolve().parent == self.programs[name].resolve(),
@@ -70,8 +64,8 @@ class Upgraded(BatteredNetwork):
 
 
 @pytest.fixture
-def cluster(tmp_path, released):
-    yield from Upgraded(tmp_path / "cluster", released).running()
+def cluster(tmp_path, latest_release):
+    yield from Upgraded(tmp_path / "cluster", latest_release).running()
 
 
 def amid_two_faults(harm, what, step, spared=()):
@@ -86,9 +80,6 @@ def amid_two_faults(harm, what, step, spared=()):
 
 
 def start_collections(cluster, seed):
-    """None if the release has no collections."""
-    if FORMATS[cluster.release] < 6:
-        return None
     create_sharded_database(cluster)
     # Recovery points lie after the first full backup.
     wait_until_backed_up(cluster)
@@ -96,28 +87,26 @@ def start_collections(cluster, seed):
 
 
 def upgrade_amid_faults(cluster, seed):
-    level = FORMATS[cluster.release]
-    if cluster.release != FIRST:
-        cluster.wait_until_risen()
+    cluster.wait_until_risen()
     harm, operator = Chaos(cluster, random.Random(seed)), Operator(cluster, seed)
     assert cluster.kvctl("config", "set", "release.after", "1s").returncode == 0
     assert cluster.kvctl("table", "create", "compared").returncode == 0
     traffic, comparer = light_traffic(cluster, seed), Comparer(cluster, Ledger("compared"), seed)
     collections = start_collections(cluster, seed)
-    clients = (traffic.workload, traffic.inserts, comparer, *([collections] if collections else []))
+    clients = (traffic.workload, traffic.inserts, comparer, collections)
 
     def finish():
-        wait_for(lambda: cluster.kvctl("upgrade", "finish", "--yes").returncode == 0, 120, "the end of the upgrade")
+        wait_for(lambda: cluster.kvctl("upgrade", "finalize", "--yes").returncode == 0, 120, "the end of the upgrade")
 
-    with traffic, comparer, collections or nullcontext():
+    with traffic, comparer, collections:
         operator.start()
         try:
             for name in harm.generator.sample(sorted(cluster.HOSTS), len(cluster.HOSTS)):
                 amid_two_faults(harm, f"{name} is upgraded", lambda name=name: cluster.upgrade(name), [name])
                 wait_for_progress(*clients, seconds=60)
             status = cluster.json("upgrade", "status")
-            assert status["level"] == level and (status["phase"] == "done") == (level == HIGHEST), status
-            amid_two_faults(harm, "the level rises" if level < HIGHEST else "the level stays", finish)
+            assert status["level"] == LOWEST_FORMAT and status["phase"] != "done", status
+            amid_two_faults(harm, "the level rises", finish)
             wait_for_progress(*clients, seconds=60)
         finally:
             operator.stop()
@@ -130,15 +119,12 @@ def upgrade_amid_faults(cluster, seed):
     traffic.check()
     comparer.ledger.check(records(cluster, "compared"))
     cluster.redis().execute_command("KV.DROP", "table")
-    if collections:
-        wait_until_backed_up(cluster)
-        for history in collections.histories:
-            # The released programs backed up the first one, and daemons of either version the other.
-            for point in (history.points[0], harm.generator.choice(history.points)):
-                collections.check_restore_of_keys(point)
-        collections.clear()
-    else:
-        create_sharded_database(cluster)
+    wait_until_backed_up(cluster)
+    for history in collections.histories:
+        # The released programs backed up the first one, and daemons of either version the other.
+        for point in (history.points[0], harm.generator.choice(history.points)):
+            collections.check_restore_of_keys(point)
+    collections.clear()
 
 
 def meet_a_round(cluster, seed):
@@ -160,10 +146,10 @@ def test_each_step_of_an_upgrade_meets_two_faults(cluster, number):
     old = fill(cluster.redis(), "old", 1_000)
     try:
         upgrade_amid_faults(cluster, seed)
-        # The backup begins when the level rises: no moment before its first copies can be restored.
+        # No moment before the backup's first copies can be restored.
         wait_until_backed_up(cluster)
         moment = meet_a_round(cluster, seed)
-        result = cluster.kvctl("restore-table", "old", "--at", moment, "--as", "old-again", "--wait")
+        result = cluster.kvctl("table", "restore", "old", "--at", moment, "--as", "old-again", "--wait")
         assert result.returncode == 0, result.stderr
         assert records(cluster, "old") == records(cluster, "old-again") == old
     except BaseException:

@@ -9,7 +9,7 @@ from test_faults import wait_for_progress
 from test_split import Traffic, assert_tiled, shards, wait_for_end
 from test_upgrade import CLIENTS, ORDERS, check, do, lose_a_leader, mixed, replace_a_node  # noqa: F401
 
-pytestmark = [pytest.mark.fault, pytest.mark.parametrize("released", [LATEST], indirect=True)]
+pytestmark = pytest.mark.fault
 
 RECORDS = 2_000
 
@@ -29,14 +29,14 @@ def split_the_database(cluster):
     """It has a shard for each virtual range, so they are merged first. The upper half then moves."""
     table = f"_db{SHARDED}"
     while len(parts := shards(cluster, table)) > 1:
-        do(cluster, "merge", parts[0]["id"], "--wait")
+        do(cluster, "shard", "merge", parts[0]["id"], "--wait")
     do(cluster, "split", table, "--shard", parts[0]["id"], "--to", 3 - parts[0]["group"], "--wait")
     assert {one["group"] for one in shards(cluster, table)} == {1, 2}
 
 
 def start_move(cluster, table, *flags):
     [shard] = shards(cluster, table)
-    return cluster.json("move", shard["id"], "--to", 3 - shard["group"], "--no-wait", *flags)["id"]
+    return cluster.json("shard", "move", shard["id"], "--to", 3 - shard["group"], "--no-wait", *flags)["id"]
 
 
 @pytest.mark.parametrize("order, stops", [
@@ -63,7 +63,7 @@ def test_split_and_replace_during_a_rolling_upgrade(mixed, order, stops):  # noq
         # A move that began at the old format version ends at the new one.
         move = start_move(cluster, "_db1", "--copy")
         do(cluster, "ops", "pause", move)
-        do(cluster, "upgrade", "finish", "--yes")
+        do(cluster, "upgrade", "finalize", "--yes")
         assert cluster.json("upgrade", "status")["level"] == HIGHEST_FORMAT
         # During finalization, controllers poll each other with a connection each time.
         cluster.connects.write_text("")

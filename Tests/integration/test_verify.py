@@ -16,10 +16,10 @@ def test_verify_counts_what_it_checked_and_salvage_copies_in_batches(fresh_clust
         assert repeated.returncode != 0 and "already exists" in repeated.stderr
         assert client.llen(b"saved\xff") == len(jobs)
 
-    result = cluster.kvctl("verify", "_db1", "-o", "json")
+    result = cluster.kvctl("table", "verify", "_db1", "-o", "json")
     assert result.returncode == 0, result.stderr
     operation = json.loads(result.stdout)
     assert (operation["kind"], operation["step"]) == ("verifyTables", "done") and "findings" not in operation
     assert operation["verification"]["collections"] == 2 and operation["verification"]["shards"] == 1
-    assert cluster.kvctl("verify").returncode == 0
-    assert cluster.kvctl("verify", "missing").returncode != 0
+    assert cluster.kvctl("table", "verify").returncode == 0
+    assert cluster.kvctl("table", "verify", "missing").returncode != 0

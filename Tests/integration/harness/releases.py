@@ -8,7 +8,7 @@ import pytest
 
 from harness.shared import made_once
 from harness.skips import ExpectedSkip
-from harness.versions import COMMITS, FIRST, REPOSITORY
+from harness.versions import COMMITS, FIRST, LATEST, REPOSITORY
 
 #: Published packages and the data that they stored, in one directory per commit. Optional.
 ARCHIVE = Path(os.environ.get("RELEASED", REPOSITORY.parent / "shared/released"))
@@ -40,6 +40,11 @@ def _unpacked(version: str, factory: pytest.TempPathFactory) -> Path:
     return made_once(version, factory, unpack)
 
 
+def programs_of(version: str, factory: pytest.TempPathFactory) -> Path:
+    """The directory of a release's programs."""
+    return _unpacked(version, factory) / "programs"
+
+
 @pytest.fixture(params=COMMITS)
 def released(request, tmp_path_factory):
     """Each release in turn: its unpacked packages, in a directory named after the version, with `programs` in it."""
@@ -48,9 +53,11 @@ def released(request, tmp_path_factory):
 
 @pytest.fixture
 def first_release(tmp_path_factory):
-    """As `released`, for tests that need a cluster at format version 1."""
+    """As `released`, for tests of what only the first release stored."""
     return _unpacked(FIRST, tmp_path_factory)
 
 
-#: For a test that gets `released` through a fixture, and is about what only the first release does.
-only_first_release = pytest.mark.parametrize("released", [FIRST], indirect=True)
+@pytest.fixture
+def latest_release(tmp_path_factory):
+    """As `released`, for mixed clusters, rolling upgrades and rollbacks, which only the latest release takes part in."""
+    return _unpacked(LATEST, tmp_path_factory)

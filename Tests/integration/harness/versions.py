@@ -12,6 +12,8 @@ COMMITS = {version: commit for version, commit, _ in _RELEASES}
 #: The highest format version of each release.
 FORMATS = {version: int(highest) for version, _, highest in _RELEASES}
 FIRST, *_, LATEST = COMMITS
+#: The lowest format version at which daemons run.
+LOWEST_FORMAT = FORMATS[LATEST]
 
 
 def _declared(pattern: str, file: str) -> list[str]:

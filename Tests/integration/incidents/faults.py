@@ -145,7 +145,7 @@ def stuck_operation(cluster):
     succeed(cluster, "config", "set", "replacements.max", "1")
     # Otherwise the drain could finish between the two commands.
     cluster.stall(data_directory(cluster, "node-4"))
-    succeed(cluster, "drain", "node-1", "--no-wait")
+    succeed(cluster, "node", "drain", "node-1", "--no-wait")
     succeed(cluster, "node", "weight", "node-4", "0")
     cluster.unstall()
     [operation] = [one for one in cluster.json("ops", "list", "--open")["operations"] if one["kind"] == "drain"]
@@ -167,7 +167,7 @@ def expiring_certificate(cluster):
 
 def split(cluster):
     succeed(cluster, "split", "orders", "--at", KEYS[500], "--wait")
-    assert len({shard["group"] for shard in cluster.json("shards", "orders")["shards"]}) == 2
+    assert len({shard["group"] for shard in cluster.json("shard", "list", "orders")["shards"]}) == 2
 
 
 def replace(cluster):
@@ -186,4 +186,4 @@ def rolling_restart(cluster):
         cluster.start(name)
         if name in nodes:
             succeed(cluster, "node", "maintenance", name, "--end")
-        succeed(cluster, "wait")
+        succeed(cluster, "cluster", "wait")

@@ -75,7 +75,7 @@ def slow_link(cluster):
 
     # An operator's transfer also keeps the controller from spreading leaders to node-2.
     for group in cluster.groups():
-        succeed(cluster, "transfer", group["id"], "node-3" if group["leader"] == "node-1" else "node-1", "--wait")
+        succeed(cluster, "group", "transfer-leader", group["id"], "node-3" if group["leader"] == "node-1" else "node-1", "--wait")
     cluster.proxy.rate = 50_000
     with traffic(cluster, "shop", lambda client: client.hset("orders", random.choice(KEYS), random.randbytes(10_000)),
                  connections=2, every=0.1):
@@ -118,7 +118,7 @@ def frozen_node(cluster):
                  what="the grace period")
     finally:
         cluster.resume("node-2")
-    succeed(cluster, "wait")
+    succeed(cluster, "cluster", "wait")
     assert cluster.json("ops", "list")["operations"] == []
 
 
@@ -127,5 +127,5 @@ def reboot(cluster):
     succeed(cluster, "playground", "stop", "node-1")
     time.sleep(20)
     cluster.start("node-1")
-    succeed(cluster, "wait")
+    succeed(cluster, "cluster", "wait")
     assert cluster.json("ops", "list")["operations"] == []

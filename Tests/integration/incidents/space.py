@@ -50,4 +50,4 @@ def growing_table(cluster):
     with traffic(cluster, "loader", write, connections=2, every=0.1):
         wait_for(lambda: not is_on_crowded_disk(table), 90, "the move off the filling disk")
     assert not refusals
-    assert "grows by" in cluster.kvctl("why").stdout
+    assert "grows by" in cluster.kvctl("cluster", "why").stdout

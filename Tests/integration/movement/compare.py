@@ -65,7 +65,7 @@ class Comparison:
             self._back_up()
             moment = text(int(time.time() * 1_000))
             self._back_up()
-            self._idle("restore", ["restore-table", TABLE, "--at", moment, "--as", "restored"], self._size, 3, None)
+            self._idle("restore", ["table", "restore", TABLE, "--at", moment, "--as", "restored"], self._size, 3, None)
 
     def _load(self) -> None:
         do(self._cluster, "table", "create", TABLE, "--engine", self._options.engine)
@@ -86,11 +86,11 @@ class Comparison:
         self._cluster.flags = flags
         self._cluster.up()
         self._cluster.wait_until_equal()
-        wait_for(lambda: (self._cluster.json("shards", TABLE)["shards"][0].get("bytes") or 0) > 0.9 * self._size,
+        wait_for(lambda: (self._cluster.json("shard", "list", TABLE)["shards"][0].get("bytes") or 0) > 0.9 * self._size,
                  120, "the size of the table")
 
     def _back_up(self) -> None:
-        wait_for(lambda: do(self._cluster, "data-backup", "now"), 600, "a complete backup")
+        wait_for(lambda: do(self._cluster, "backup", "now", "--scope", "data"), 600, "a complete backup")
 
     def _peer(self, name: str) -> float | None:
         if self._options.peer is None:

@@ -56,8 +56,7 @@ def split_command(cluster: Cluster, records: int, copies: bool = True) -> list[o
     source = cluster.group_of(TABLE)
     target = next((group["id"] for group in cluster.groups()
                    if group["id"] != source["id"] and group["engine"] == source["engine"]), "new")
-    # Older releases lack the flag, and always copy.
-    flags = ["--copy"] if copies and "--copy" in cluster.kvctl("split", "--help").stdout else []
+    flags = ["--copy"] if copies else []
     return ["split", TABLE, "--at", key(records // 2), "--to", target, *flags]
 
 
@@ -84,8 +83,7 @@ def operate(cluster: Cluster, command: list[object], size: int,
         step_starts.setdefault(status["step"], time.time())
         share = (status.get("bytesDone") or 0) / size
         if first_estimate is None and share >= 0.25 and status.get("secondsLeft") is not None:
-            # Older releases have whole seconds only.
-            milliseconds = status.get("millisecondsLeft", status["secondsLeft"] * 1e3)
+            milliseconds = status["millisecondsLeft"]
             first_estimate = time.time(), milliseconds / 1e3, min(share, 1)
         observe(status)
     assert status["step"] == "done", f"{status}\n{cluster.log_tails()}"

@@ -206,7 +206,7 @@ class Scenario:
                 os.sync()
                 cluster.up()
                 cluster.wait_until_equal()
-                wait_for(lambda: (cluster.json("shards", TABLE)["shards"][0].get("bytes") or 0)
+                wait_for(lambda: (cluster.json("shard", "list", TABLE)["shards"][0].get("bytes") or 0)
                          > 0.9 * work.records * work.bytes, 600, "the size of the table")
                 settle(cluster)
                 yield cluster
@@ -275,7 +275,7 @@ def parse_options() -> argparse.Namespace:
             ("--saturated-seconds", 20, "duration of 'saturated'")):
         parser.add_argument(flag, type=positive, default=default, help=f"{meaning}; default: {default}")
     parser.add_argument("--baseline", type=programs, metavar="DIR",
-                        help="programs of an earlier release, which 'stall' and 'saturated' are compared with")
+                        help="programs of release 0.5 or later, which 'stall' and 'saturated' are compared with")
     parser.add_argument("--peer", type=executable, default=shutil.which("valkey-server") or shutil.which("redis-server"),
                         help="a server program, or 'none'; default: valkey-server, otherwise redis-server")
     return parser.parse_args()

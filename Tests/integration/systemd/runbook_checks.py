@@ -270,7 +270,7 @@ def a_machine_without_a_controller_joins_by_a_token():
         f"name = node-6\ndata = {DATA}/node-6\ncontrollers = 10.0.1.1:7300,10.0.1.2:7300\n"
         "[listen]\nrpc = 10.0.2.3:7460\n")
     systemctl("start", "kvnode@node-6")
-    wait_for(lambda: re.search(r"^node-6 .* up ", kvctl("nodes").stdout, re.M), "the node")
+    wait_for(lambda: re.search(r"^node-6 .* up ", kvctl("node", "list").stdout, re.M), "the node")
     # The token stays where it is, and is not looked at any more.
     systemctl("restart", "kvnode@node-6")
     wait_for(lambda: status("kvnode@node-6").startswith("serving"), "the node after a restart")
@@ -293,7 +293,7 @@ def stolen_keys_are_of_no_use():
     wait_for(healthy, "a healthy cluster")
     page.run("kvctl certs rotate --new-root-secret")
     page.run("kvctl certs list")
-    wait_for(lambda: "CAs:" not in kvctl("certs").stdout, "the end of the exchange", 120)
+    wait_for(lambda: "CAs:" not in kvctl("certs", "list").stdout, "the end of the exchange", 120)
     page.run("kvctl certs list")
     page.run("kvctl user list", says="anna")
     page.run("install -m 600 /var/lib/rangekeeper/controller/security/seal")
@@ -640,7 +640,7 @@ def the_metadata_moves_to_etcd_with_credentials_and_back():
     # Those that do not act follow, also when etcd has forgotten their tokens.
     wait_for(equal, "controllers that have the same")
     systemctl("restart", "etcd-https")
-    wait_for(lambda: kvctl("table", "create", "followed", "--if-missing").returncode == 0, "a table")
+    wait_for(lambda: kvctl("table", "create", "followed", "--if-not-exists").returncode == 0, "a table")
     wait_for(equal, "controllers that have the same")
     page.run("kvctl metadata migrate --to embedded")
     page.run("kvctl metadata migrate --to embedded")

@@ -21,7 +21,7 @@ BOARD = board(
     "Health, traffic, latency, errors and capacity of the whole cluster.", "kv_build_info", [
         row("Health",
             stat("Health", "short",
-                 "As in kvctl status. Unknown without an active controller, or with one of release 0.3.",
+                 "As in kvctl status. Unknown without an active controller.",
                  HEALTH, width=24, steps=list(enumerate(STATES.values())), missing="Unknown",
                  names=[state.replace("_", " ").capitalize() for state in STATES],
                  runbook="KVHealthUnknown"),
