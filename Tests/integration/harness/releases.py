@@ -8,7 +8,7 @@ import pytest
 
 from harness.shared import made_once
 from harness.skips import ExpectedSkip
-from harness.versions import COMMITS, FIRST, REPOSITORY
+from harness.versions import COMMITS, FIRST, LATEST, REPOSITORY
 
 #: Published packages and the data that they stored, in one directory per commit. Optional.
 ARCHIVE = Path(os.environ.get("RELEASED", REPOSITORY.parent / "shared/released"))
@@ -53,9 +53,11 @@ def released(request, tmp_path_factory):
 
 @pytest.fixture
 def first_release(tmp_path_factory):
-    """As `released`, for tests that need a cluster at format version 1."""
+    """As `released`, for tests of what only the first release stored."""
     return _unpacked(FIRST, tmp_path_factory)
 
 
-#: For a test that gets `released` through a fixture, and is about what only the first release does.
-only_first_release = pytest.mark.parametrize("released", [FIRST], indirect=True)
+@pytest.fixture
+def latest_release(tmp_path_factory):
+    """As `released`, for mixed clusters, rolling upgrades and rollbacks, which only the latest release takes part in."""
+    return _unpacked(LATEST, tmp_path_factory)
