@@ -43,7 +43,8 @@ LIMITS = {
 #: The others, by their words there or in docs/develop/redis-protocol.md.
 LIMITS_IN_WORDS = {
     "valueBytesMax": "| key; value | {} each", "atomicBytesMax": "of each, {} together", "commandBytesMax": ", together {} |",
-    "smallHashBytes": "exceeded {} for a second", "listPageDefault": "records (default: {})",
+    "smallHashBytes": "in one record up to {}", "shardCommandBytesMax": "{} shard command",
+    "listPageDefault": "records (default: {})",
     "listPageBytesMax": "stops after {}.", "pieceBytesMax": "| map | pieces of {}", "etcdRecordBytesMax": "record in etcd | {}",
 }
 
