@@ -90,7 +90,7 @@ public enum LogCommand: Hashable, Sendable {
     /// Decodes a command, or returns nil if the encoding is another kind of operation.
     init?(_ encoding: OperationEncoding) throws(DatabaseError) {
         guard let code = Code(rawValue: encoding.code) else { return nil }
-        try Self.check(encoding.value.count, at: .highest)
+        try Self.check(encoding.value.count)
         var reader = ByteReader(encoding.value)
         switch code {
         case .createShard: self = .createShard(try OwnedShard(from: &reader))

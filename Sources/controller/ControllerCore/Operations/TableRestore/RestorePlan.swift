@@ -21,8 +21,7 @@ struct RestorePlan {
                 replicas: table.replicas, splitPoints: wanted.cuts, ifMissing: false,
                 quorum: table.quorum.map { QuorumTableOptions(writes: $0.writes, reads: $0.reads) }),
             splitBytesMax: cluster.settings.splitBytesMax,
-            recordBytesMax: cluster.settings.recordBytesMax,
-            at: cluster.formatVersion)
+            recordBytesMax: cluster.settings.recordBytesMax)
         {
             throw objection
         }
