@@ -41,8 +41,7 @@ import Testing
             TableRules.objection(
                 to: .create(
                     name: name, partitioning: partitioning, engine: .lsm, replicas: replicas,
-                    splitPoints: splits, ifMissing: false), splitBytesMax: splitBytesMax,
-                at: .highest)?.code
+                    splitPoints: splits, ifMissing: false), splitBytesMax: splitBytesMax)?.code
         }
         #expect(code() == nil)
         #expect(code("") == .invalidRequest)
