@@ -283,3 +283,20 @@ def test_new_daemons_neither_join_nor_raise_a_live_cluster(old, tmp_path):
     assert old.json("upgrade", "status")["level"] == LOWEST_FORMAT - 1
     assert "new" not in [node["name"] for node in old.json("nodes")["nodes"]]
     assert not (tmp_path / "new/identity").exists()
+
+
+@pytest.mark.parametrize("flags", [pytest.param((), id="embedded"),
+                                   pytest.param(ETCD, marks=pytest.mark.extended, id="etcd")])
+def test_check_config_refuses_an_old_store_and_never_raises_it(old, flags):
+    old.create("0.5", "LSM", *flags)
+    arguments = {name: Path(f"/proc/{old.pid(name)}/cmdline").read_text().split("\0")[1:-1]
+                 for name in ("controller-1", "node-1")}
+    old.kill_all()
+    for name, program in (("controller-1", "kvcontrollerd"), ("node-1", "kvnode")):
+        before = contents(old.directory / name)
+        refused = run(program, *arguments[name], "--check-config")
+        assert refused.returncode == EXIT_CONFIGURATION, refused.stderr
+        assert "kvctl cluster upgrade --offline" in refused.stderr
+        allowed = run(program, *arguments[name], "--check-config", "--upgrade-offline=true")
+        assert allowed.returncode == 0, allowed.stderr
+        assert contents(old.directory / name) == before

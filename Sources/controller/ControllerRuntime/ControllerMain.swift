@@ -143,9 +143,7 @@ public enum ControllerMain {
         pages.add(to: daemon)
         let backupMetrics = BackupMetrics(daemon.metrics)
         do throws(DatabaseError) {
-            let upgrade = StoreUpgrade(
-                isAllowed: daemon.settings.boolean(StoreUpgrade.setting), program: BuildInfo.version
-            )
+            let upgrade = storeUpgrade(daemon.settings)
             var own = try ControllerServerSettings(daemon.settings)
             own.metadataUpgrade = { (state, security) throws(DatabaseError) in
                 try upgrade.metadataTransaction(
@@ -187,28 +185,40 @@ public enum ControllerMain {
     private static func prepareStore(
         _ own: ControllerServerSettings, _ upgrade: StoreUpgrade
     ) throws(DatabaseError) {
-        var raised: MetadataRaftIdentity?
-        if let etcd = own.etcd {
-            try EtcdTransfer.checkFormat(etcd.etcd) { (marker) throws(DatabaseError) in
-                _ = try upgrade.replacement(for: marker, in: "the metadata in etcd")
-            }
-        } else {
-            try own.files.refuseNewer(in: own.startAction)
-            let directory = own.files.replicaDirectory(for: own.startAction)
-            if var identity = try MetadataRaftFiles.identity(in: directory),
-                let marker = try upgrade.replacement(for: identity.mark, in: directory)
-            {
-                identity.mark = marker
-                raised = identity
-            }
-        }
+        let raised = try checkStore(own, upgrade)
         try createDirectory(own.dataDirectory)
         try own.files.settle(own.startAction)
         if let raised { try MetadataRaftFiles(directory: own.files.quorum).write(raised) }
     }
 
+    /// Throws if the store's format is too new, or too old without permission to raise it. Changes nothing. Returns the
+    /// identity that an old embedded replica must get.
+    private static func checkStore(
+        _ own: ControllerServerSettings, _ upgrade: StoreUpgrade
+    ) throws(DatabaseError) -> MetadataRaftIdentity? {
+        if let etcd = own.etcd {
+            try EtcdTransfer.checkFormat(etcd.etcd) { (marker) throws(DatabaseError) in
+                _ = try upgrade.replacement(for: marker, in: "the metadata in etcd")
+            }
+            return nil
+        }
+        try own.files.refuseNewer(in: own.startAction)
+        let directory = own.files.replicaDirectory(for: own.startAction)
+        guard var identity = try MetadataRaftFiles.identity(in: directory),
+            let marker = try upgrade.replacement(for: identity.mark, in: directory)
+        else { return nil }
+        identity.mark = marker
+        return identity
+    }
+
+    private static func storeUpgrade(_ settings: Settings) -> StoreUpgrade {
+        StoreUpgrade(isAllowed: settings.boolean(StoreUpgrade.setting), program: BuildInfo.version)
+    }
+
     private static func checkFiles(_ settings: Settings) throws(DatabaseError) {
-        try Credentials.check(ControllerServerSettings(settings).keyring)
+        let own = try ControllerServerSettings(settings)
+        _ = try checkStore(own, storeUpgrade(settings))
+        try Credentials.check(own.keyring)
     }
 
     private static func createDirectory(_ path: String) throws(DatabaseError) {

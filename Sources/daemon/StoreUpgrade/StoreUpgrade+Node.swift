@@ -8,11 +8,7 @@ extension StoreUpgrade {
     /// One disk at a supported version proves that the cluster has reached it, or that the operator has allowed the
     /// upgrade. The others, which were faulty then or not reached before a crash, follow it without the setting.
     public func raiseNode(directories: [String]) throws(DatabaseError) -> Bool {
-        let files = directories.compactMap { IdentityFile(in: $0) }
-        let old = files.filter { $0.finalized < Self.lowest }
-        guard let first = old.first else { return false }
-        let isWhollyOld = old.count == files.count
-        if isWhollyOld { try requirePermission(toRaise: first.directory, from: first.finalized) }
+        let (old, isWhollyOld) = try oldFiles(in: directories)
         var failures: [DatabaseError] = []
         for file in old {
             do throws(DatabaseError) { try file.raise(to: marker) } catch { failures.append(error) }
@@ -20,6 +16,22 @@ extension StoreUpgrade {
         // A faulty disk must cost no more than its own replicas.
         if isWhollyOld, failures.count == old.count { throw failures[0] }
         return failures.count < old.count
+    }
+
+    /// Throws if `raiseNode` would refuse the directories. Changes nothing.
+    public func checkNode(directories: [String]) throws(DatabaseError) {
+        _ = try oldFiles(in: directories)
+    }
+
+    /// Returns the identity files to raise, and whether the node has only such files. Throws if that is not allowed.
+    private func oldFiles(in directories: [String]) throws(DatabaseError) -> (
+        files: [IdentityFile], areAll: Bool
+    ) {
+        let files = directories.compactMap { IdentityFile(in: $0) }
+        let old = files.filter { $0.finalized < Self.lowest }
+        guard let first = old.first, old.count == files.count else { return (old, false) }
+        try requirePermission(toRaise: first.directory, from: first.finalized)
+        return (old, true)
     }
 }
 

@@ -115,10 +115,7 @@ public enum NodeMain {
             // Check the directories before touching anything: a newer release may have written them.
             let directories = try DataDirectories(nodeSettings.dataDirectories)
             for path in directories.paths { try ReplicatedLog.refuseNewer(in: path + "/log") }
-            let upgrade = StoreUpgrade(
-                isAllowed: daemon.settings.boolean(StoreUpgrade.setting), program: BuildInfo.version
-            )
-            if try upgrade.raiseNode(directories: directories.paths) {
+            if try storeUpgrade(daemon.settings).raiseNode(directories: directories.paths) {
                 log.notice(
                     "data directories upgraded offline",
                     [LogField("level", FormatVersion.lowest.rawValue)])
@@ -155,9 +152,14 @@ public enum NodeMain {
         daemon.runUntilStopped()
     }
 
+    private static func storeUpgrade(_ settings: Settings) -> StoreUpgrade {
+        StoreUpgrade(isAllowed: settings.boolean(StoreUpgrade.setting), program: BuildInfo.version)
+    }
+
     private static func checkFiles(_ settings: Settings) throws(DatabaseError) {
         let own = try NodeSettings(settings)
-        _ = try DataDirectories(own.dataDirectories)
+        let directories = try DataDirectories(own.dataDirectories)
+        try storeUpgrade(settings).checkNode(directories: directories.paths)
         try Credentials.check(own.keyring)
     }
 }

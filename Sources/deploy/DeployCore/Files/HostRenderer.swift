@@ -51,7 +51,7 @@ extension Topology {
             desired.units.append(RouterSocket.unit)
         }
         desired.units.append(daemon.unit)
-        if !isSecure, let dropIn = daemon.openingDropIn { desired.files.append(dropIn) }
+        if !isSecure, daemon.role != .controller { desired.files.append(daemon.openingDropIn) }
 
         let local = daemon.disks + [daemon.setting("security.dir")].compactMap(\.self)
         let destinations = [

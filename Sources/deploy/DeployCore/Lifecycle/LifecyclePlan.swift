@@ -69,6 +69,8 @@ public enum LifecycleStep: Equatable, Sendable {
     case endMaintenance([RolloutTarget])
     case awaitHealth
     case install(version: String, hosts: [String])
+    /// Writes the daemons' `openingDropIn`, which takes effect at their next start.
+    case declareOpen([RolloutTarget])
     /// Writes the daemons' `offlineUpgradeDropIn`, which takes effect at their next start.
     case allowOfflineUpgrade([RolloutTarget])
     case deleteBackup(destination: String, clusterID: String, hosts: [String])
@@ -116,6 +118,9 @@ extension LifecycleStep {
         case .awaitHealth: whole("wait", "wait until it is healthy")
         case .install(let version, let hosts):
             perHost("install", "install", hosts.map { ($0, version) })
+        case .declareOpen(let daemons):
+            perHost(
+                "declareOpen", "set security.mode = open for", daemons.map { ($0.host, $0.name) })
         case .allowOfflineUpgrade(let daemons):
             perHost(
                 "allowOfflineUpgrade", "set upgrade.offline for", daemons.map { ($0.host, $0.name) }

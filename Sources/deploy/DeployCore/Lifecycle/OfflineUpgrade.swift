@@ -9,9 +9,11 @@ public enum OfflineUpgrade {
     static let stateKey = "offline-upgrade"
 
     /// Returns the steps that install `build`, or none if the cluster already runs it. `format` is nil if no controller
-    /// is active. Every host must be reachable. Throws `refused` if `build` cannot raise stores.
+    /// is active, and `requiresAuthentication` if the cluster cannot tell. Every host must be reachable. Throws
+    /// `refused` if `build` cannot raise stores, or if the daemons would refuse each other afterwards.
     public static func plan(
-        to build: PackageBuild, _ observed: ObservedCluster, format: FormatFacts?
+        to build: PackageBuild, _ observed: ObservedCluster, format: FormatFacts?,
+        requiresAuthentication: Bool? = nil
     )
         throws(DeployError) -> LifecyclePlan
     {
@@ -29,6 +31,11 @@ public enum OfflineUpgrade {
                     $0.units.values.contains(where: \.runsReplacedBinary)
                 })
         else { return LifecyclePlan() }
+
+        let isOpen = !(requiresAuthentication ?? topology.isSecure)
+        if isOpen, topology.isSecure {
+            try topology.requireOpenDaemons(among: hosts, isOffline: true)
+        }
 
         var plan = LifecyclePlan()
         let names = hosts.keys.sorted()
@@ -53,6 +60,8 @@ public enum OfflineUpgrade {
             plan.steps.append(.install(version: build.version, hosts: installs))
         }
 
+        let closed = topology.closedDaemons(among: hosts)
+        if isOpen, !closed.isEmpty { plan.steps.append(.declareOpen(closed)) }
         let switches = topology.rolloutTargets.filter { $0.role != .router }
         plan.steps.append(.allowOfflineUpgrade(switches))
         let stopped = observed.afterStop(plan)
@@ -104,10 +113,15 @@ extension ObservedCluster {
 }
 
 extension Topology.Daemon {
+    /// The assignment that turns on the setting `upgrade.offline` in the environment of a node or controller.
+    public var offlineUpgradeVariable: String {
+        "\(role.program.uppercased())_UPGRADE_OFFLINE=true"
+    }
+
     /// The systemd drop-in that turns on the setting `upgrade.offline` of a node or controller.
     public var offlineUpgradeDropIn: DesiredFile {
         DesiredFile(
             "/etc/systemd/system/\(unit).d/offline-upgrade.conf", unit: unit, .other(.restart),
-            body: "[Service]\nEnvironment=\(role.program.uppercased())_UPGRADE_OFFLINE=true")
+            body: "[Service]\nEnvironment=\(offlineUpgradeVariable)")
     }
 }

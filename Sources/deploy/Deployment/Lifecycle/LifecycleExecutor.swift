@@ -67,14 +67,10 @@ public struct LifecycleExecutor {
             if let stop = RolloutExecutor(topology, fleet, calls).run(plan, hosts: hosts) {
                 throw stop.error
             }
+        case .declareOpen(let daemons):
+            try write(daemons.map { ($0.host, $0.daemon.openingDropIn) }, for: step)
         case .allowOfflineUpgrade(let daemons):
-            try onHosts(of: step) { (session) throws(DeployError) in
-                for target in daemons where target.host == session.name {
-                    let file = target.daemon.offlineUpgradeDropIn
-                    try session.writeFile(file.path, Bytes(file.content.utf8))
-                }
-                try session.reloadSystemd()
-            }
+            try write(daemons.map { ($0.host, $0.daemon.offlineUpgradeDropIn) }, for: step)
         case .backUp(let isRequired): try backUp(title, isRequired: isRequired)
         case .pauseRepair(let hosts):
             previousRepair = try progress.step("cluster", title) { () throws(DeployError) in
@@ -115,6 +111,17 @@ public struct LifecycleExecutor {
                 try session.removeDeployed(
                     lists.filter { $0.host == session.name }.flatMap(\.paths))
             }
+        }
+    }
+
+    private func write(_ dropIns: [(host: String, file: DesiredFile)], for step: LifecycleStep)
+        throws(DeployError)
+    {
+        try onHosts(of: step) { (session) throws(DeployError) in
+            for (host, file) in dropIns where host == session.name {
+                try session.writeFile(file.path, Bytes(file.content.utf8))
+            }
+            try session.reloadSystemd()
         }
     }
 

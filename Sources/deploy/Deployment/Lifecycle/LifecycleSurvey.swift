@@ -57,11 +57,9 @@ public struct LifecycleSurvey {
         }
         let observed = observe()
         let isActive = observed.cluster != nil
-        let plan = try OfflineUpgrade.plan(
-            to: build, observed, format: isActive ? try? calls.format() : nil)
-        let isSecure = (isActive ? try? calls.requiresAuthentication() : nil) ?? topology.isSecure
-        if !plan.steps.isEmpty, !isSecure { try topology.requireOpenDaemons(among: hosts) }
-        return plan
+        return try OfflineUpgrade.plan(
+            to: build, observed, format: isActive ? try? calls.format() : nil,
+            requiresAuthentication: isActive ? try? calls.requiresAuthentication() : nil)
     }
 
     /// Plans `kvctl cluster destroy`. First connects to the hosts that the inventory lists but the topology file lacks,

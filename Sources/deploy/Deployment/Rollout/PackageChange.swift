@@ -55,7 +55,8 @@ public struct PackageChange: Sendable {
         _ plan: RolloutPlan, _ topology: Topology, _ fleet: Fleet, _ calls: ClusterCalls
     ) throws(DeployError) {
         try stage(
-            on: plan.installs, for: plan.stages.flatMap { $0.batches.joined() }, topology, fleet)
+            on: plan.installs, for: plan.stages.flatMap { $0.batches.joined() }, isOffline: false,
+            topology, fleet)
         if plan.request.isRollback, !plan.stages.isEmpty {
             try preventFinalization(plan.request, fleet, calls)
         }
@@ -63,9 +64,10 @@ public struct PackageChange: Sendable {
     }
 
     /// Prepares the hosts `installs` before any daemon stops, so that nothing fails halfway: copies the packages,
-    /// fetches dependencies and validates the settings of `daemons`.
+    /// fetches dependencies and validates the settings of `daemons`. Only with `isOffline` may their stores be old.
     public func stage(
-        on installs: [String], for daemons: [RolloutTarget], _ topology: Topology, _ fleet: Fleet
+        on installs: [String], for daemons: [RolloutTarget], isOffline: Bool, _ topology: Topology,
+        _ fleet: Fleet
     )
         throws(DeployError)
     {
@@ -88,7 +90,7 @@ public struct PackageChange: Sendable {
         try fleet.all(installs) { (session) throws(DeployError) in
             for target in daemons where target.host == session.name {
                 let build = hosts[session.name].map(packages.build.variant) ?? packages.build
-                try session.checkSettings(of: target.daemon, against: build)
+                try session.checkSettings(of: target.daemon, against: build, isOffline: isOffline)
             }
         }
     }

@@ -32,14 +32,18 @@ extension HostSession {
 
     /// Validates the daemon's installed settings with the program of `build`, unpacked from the package file kept on
     /// the host. That program may be unable to run before it is installed, so this throws only if it rejects the
-    /// settings.
-    func checkSettings(of daemon: Topology.Daemon, against build: PackageBuild) throws(DeployError)
+    /// settings or the daemon's store. `isOffline` says that the daemon will start with `upgrade.offline`.
+    func checkSettings(of daemon: Topology.Daemon, against build: PackageBuild, isOffline: Bool)
+        throws(DeployError)
     {
+        let allowance: Script =
+            isOffline && daemon.role != .router ? "export \(daemon.offlineUpgradeVariable)" : ":"
         let result = try run(
             """
             root=$RK_STATE/unpacked
             trap 'rm -rf "$root"' EXIT
             dpkg-deb --extract \(PackageStore.path(daemon.role.program, of: build)) "$root"
+            \(allowance)
             \(Self.check(daemon))
             """)
         guard result.status == Self.invalidSettings else { return }

@@ -145,6 +145,11 @@ struct LifecycleModel {
         case .install(let version, let names):
             if topology.rolloutTargets.contains(where: runs) { hasMixedVersions = true }
             install(version, on: names)
+        case .declareOpen(let daemons):
+            for target in daemons {
+                let file = target.daemon.openingDropIn
+                hosts[target.host]?.files[file.path] = FileFacts(text: file.content)
+            }
         case .allowOfflineUpgrade(let daemons):
             for target in daemons {
                 let file = target.daemon.offlineUpgradeDropIn

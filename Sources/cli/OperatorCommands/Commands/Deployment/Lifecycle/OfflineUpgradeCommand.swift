@@ -29,7 +29,9 @@ struct OfflineUpgradeCommand {
             "\(topology.name) will be down during the upgrade, which cannot be rolled back",
             word: "upgrade")
         let installs = topology.hosts(lacking: build, among: survey.hosts)
-        try deploying(change.stage(on: installs, for: topology.rolloutTargets, topology, fleet))
+        try deploying(
+            change.stage(
+                on: installs, for: topology.rolloutTargets, isOffline: true, topology, fleet))
 
         // The prompt and the upload can take any time, and the lock stops only other deployment commands.
         survey = LifecycleSurvey(topology, fleet)
