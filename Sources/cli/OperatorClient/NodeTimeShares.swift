@@ -41,7 +41,7 @@ struct NodeTimeShares {
         total > 0 ? 100 * nanoseconds / page.spanSeconds / total : 0
     }
 
-    /// The node CPU time of one line of a `/debug/who` page, in nanoseconds. Earlier releases report only an estimate.
+    /// The node CPU time of one line of a `/debug/who` page, in nanoseconds. Without a weight, it is the estimate.
     private func time(of line: JSONValue) -> Double {
         guard let weight = line["node_weight"].number else { return line["effort"].number ?? 0 }
         return (line["node_timed_ns"].number ?? 0) + weight * price

@@ -37,7 +37,7 @@ public struct TelemetryReport: Hashable, Sendable {
     /// The bytes copied for repairs and shard moves.
     public var copiedBytes: UInt64 = 0
     /// The bytes that the process read from and wrote to storage devices during the interval, excluding reads from the
-    /// page cache. Nil from daemons of release 0.4.
+    /// page cache. Nil if the daemon does not report them.
     public var diskTraffic: DiskTraffic?
     /// Nodes that are behind in groups that this node leads, worst first.
     public var followers: [FollowerLag] = []

@@ -85,8 +85,8 @@ struct MaintenanceWindows: Sendable {
 
     // MARK: The remaining time
 
-    /// Adds the end times of all maintenance windows to the transaction, with a `ClockCheckpoint`. They are wall-clock
-    /// times, because the first release reads them as such.
+    /// Adds the end times of all maintenance windows to the transaction, with a `ClockCheckpoint`. They are stored as
+    /// wall-clock times.
     private mutating func putEndTimes(
         into transaction: inout MetadataTransaction, _ cluster: ClusterRecords, _ outbox: Outbox
     ) {

@@ -13,8 +13,8 @@ struct ClockCheckpoint: Hashable, Sendable {
 
     /// The wall clock in milliseconds since 1970.
     var shown: UInt64
-    /// The term of the controller that stored the checkpoint. It is used to detect an outdated checkpoint, because a
-    /// controller of the first release becomes active without updating the checkpoint.
+    /// The term of the controller that stored the checkpoint. A stored checkpoint can be outdated, because
+    /// controllers of release 0.1 became active without updating it.
     var term: Term
 
     init(shown: UInt64, term: Term) {

@@ -50,7 +50,6 @@ final class TableRestores {
             throw DatabaseError(
                 .invalidRequest, "the key range is empty: --from must sort before --to")
         }
-        // Earlier releases accept a range of `_keys`.
         if keys != .all, DatabaseID(tableName: arguments.table) != nil,
             let target = DatabaseID(tableName: arguments.name), target.number > 0
         {

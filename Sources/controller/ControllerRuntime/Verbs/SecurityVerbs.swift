@@ -105,15 +105,7 @@ struct SecurityVerbs {
         guard hash.count == SHA256.byteCount else {
             throw DatabaseError(.invalidRequest, "secret must be the SHA-256 of the token's secret")
         }
-        let controller = try context.controller()
-        guard
-            controller.security.state.number > 0
-                || controller.security.state.mode == .open
-        else {
-            throw DatabaseError(
-                .unavailable, "the cluster is still initializing its CA: try again in a few seconds"
-            )
-        }
+        _ = try context.controller()
         let now = EventLoop.wallClockMillis()
         submit(
             .issue(
