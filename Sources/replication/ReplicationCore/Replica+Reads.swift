@@ -81,9 +81,10 @@ extension Leadership {
         }
     }
 
-    /// Serves the reads whose round a majority has answered.
+    /// Serves the reads whose round a majority has answered. A round must end even if a commit has released its reads,
+    /// or the next one could not start.
     mutating func finishReads(_ membership: Membership, into effects: inout Effects) {
-        guard reads.count > 0 else { return }
+        guard reads.confirmed < reads.sent else { return }
         let round = reached(membership, own: .max, unknown: 0) { $0.acknowledgedRound } ?? 0
         if round > reads.confirmed {
             for index in followers.indices {

@@ -645,6 +645,27 @@ struct ReplicaTests {
         #expect(asked() == [2])
     }
 
+    @Test func aRoundEndsAfterACommitHasReleasedItsReads() {
+        var leader = Driven()
+        leader.lead()
+        leader.step(.read(token: 1))
+        leader.step(.propose([[1]]))
+        leader.receive(
+            .appendResponse(
+                term: leader.replica.term, accepted: true, match: LogIndex(2), hint: LogPosition()),
+            from: 2)
+        #expect(leader.effects.readsReady.map(\.token) == [1])
+        leader.receive(
+            .heartbeatResponse(
+                term: leader.replica.term, accepted: true, sentAt: leader.now, round: 1,
+                match: .none), from: 3)
+        leader.step(.read(token: 2))
+        let rounds: [UInt64] = leader.effects.messages.compactMap { _, message in
+            if case .heartbeat(_, _, _, let round, _, _) = message { round } else { nil }
+        }
+        #expect(rounds == [2])
+    }
+
     @Test func quorumReadsAreBoundedAndRefusedOnStepDown() {
         var tuning = Tuning()
         tuning.quorumReadsMax = 2
