@@ -107,6 +107,27 @@ import WireProtocol
         #expect(isBacklogged == [false, true, false] && memory.claimedBytes == 0)
     }
 
+    @Test func requestsThatDoNotFitLeaveTheMemoryOfPrograms() {
+        let memory = NodeMemory(claimBytesMax: 1 << 20)
+        func spareBytes() -> Int { memory.withWorkers { $0.bytesMax - $0.keptBytesMin } }
+        let before = spareBytes()
+        do {
+            let claim = NodeMemory.Claim(on: memory)
+            let fits = [512 << 10, 3 << 20, 2 << 20].map { claim.overdraw(to: $0) }
+            #expect(fits == [true, false, false])
+            #expect(spareBytes() == before - (512 << 10))
+            #expect(memory.claimedBytes == claim.byteCount)
+        }
+        #expect(spareBytes() == before)
+    }
+
+    @Test func lowPriorityFramesLeaveMostOfTheSharedLimitToReplication() {
+        let (busy, idle, limit) = (5 << 20, 100 << 10, 32 << 20)
+        #expect(PeerLink.hasSpace(behind: busy, of: [busy, idle], within: limit))
+        #expect(!PeerLink.hasSpace(behind: busy, of: [busy, busy, idle], within: limit))
+        #expect(PeerLink.hasSpace(behind: idle, of: [busy, busy, idle], within: limit))
+    }
+
     @Test func slowPeersShareOneLimitAndCutOffNoOther() {
         let (slow, healthy) = (20 << 20, 100 << 10)
         #expect(PeerLink.admits(behind: slow, of: [slow, slow, healthy], within: 50 << 20))

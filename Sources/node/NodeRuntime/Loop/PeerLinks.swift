@@ -44,6 +44,13 @@ final class PeerLink {
             || unsentBytes < backlogBytesMax && all.reduce(0, +) < totalMax
     }
 
+    /// Like `admits`, for a low-priority frame. Such frames get a quarter of each limit.
+    static func hasSpace(behind unsentBytes: Int, of all: some Sequence<Int>, within totalMax: Int)
+        -> Bool
+    {
+        admits(behind: 4 * unsentBytes, of: all, within: totalMax / 4)
+    }
+
     var isOpen: Bool { client?.connection != nil }
     fileprivate var unsentBytes: Int { output.count + (client?.connection?.pendingBytes ?? 0) }
 
@@ -196,7 +203,9 @@ final class PeerLinks {
 
     /// Whether so little is unsent to `node` that low-priority frames may be queued without crowding out replication.
     func hasSpace(to node: NodeID) -> Bool {
-        (links[node]?.unsentBytes ?? 0) < PeerLink.backlogBytesMax / 4
+        PeerLink.hasSpace(
+            behind: links[node]?.unsentBytes ?? 0, of: links.elements.lazy.map(\.unsentBytes),
+            within: unsentBytesMax)
     }
 
     /// The status of the link to every other node, in order of their ids.

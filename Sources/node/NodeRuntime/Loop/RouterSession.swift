@@ -85,7 +85,7 @@ final class RouterSession {
             return
         }
         let claim = postponedClaim?.claim ?? NodeMemory.Claim(on: memory)
-        let fits = claim.set(to: excess) && postponed.memoryBytes < Self.postponedBytesMax
+        let fits = claim.overdraw(to: excess) && postponed.memoryBytes < Self.postponedBytesMax
         postponedClaim = (claim, fits)
     }
 
@@ -99,7 +99,7 @@ final class RouterSession {
         }
         let claim = unreadClaim ?? NodeMemory.Claim(on: memory)
         unreadClaim = claim
-        if claim.set(to: excess), !unread.isFull {
+        if claim.overdraw(to: excess), !unread.isFull {
             connection.resumeReading()
         } else {
             connection.pauseReading()

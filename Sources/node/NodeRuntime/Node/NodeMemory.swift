@@ -14,19 +14,38 @@ final class NodeMemory: Sendable {
         private let memory: NodeMemory
         private let user: UInt64
         private(set) var byteCount = 0
+        /// The part of `byteCount` that `overdraw` has added although it did not fit.
+        private var overdraft = 0
 
         /// Creates a claim of no bytes.
         init(on memory: NodeMemory, for user: UInt64 = NodeMemory.noUser) {
             (self.memory, self.user) = (memory, user)
         }
 
-        deinit { set(to: 0) }
+        deinit {
+            setOverdraft(0)
+            set(to: 0)
+        }
 
         /// Changes the claim to `wanted` bytes if they fit, and returns whether they do.
         func resize(to wanted: Int) -> Bool { change(to: wanted, isForced: false) }
 
         /// Changes the claim to `used` bytes, which exist already. Returns whether they fit.
         @discardableResult func set(to used: Int) -> Bool { change(to: used, isForced: true) }
+
+        /// Like `set`, but bytes that do not fit take nothing from programs. Use it for requests that may wait for a
+        /// program, which could otherwise not start until they are gone.
+        func overdraw(to used: Int) -> Bool {
+            let covered = byteCount - overdraft
+            let fits = set(to: used)
+            setOverdraft(fits ? 0 : max(0, used - covered))
+            return fits
+        }
+
+        private func setOverdraft(_ bytes: Int) {
+            let growth = bytes - exchange(&overdraft, with: bytes)
+            if growth != 0 { memory.state.withLock { $0.overdraft += growth } }
+        }
 
         private func change(to wanted: Int, isForced: Bool) -> Bool {
             guard wanted > 0 || byteCount > 0 else { return true }
@@ -47,6 +66,7 @@ final class NodeMemory: Sendable {
     private struct State {
         var claims: MemoryBudget<UInt64>
         var workers = WorkerSchedule()
+        var overdraft = 0
     }
 
     /// The holder of the claims that the node cannot attribute to a user.
@@ -111,7 +131,7 @@ final class NodeMemory: Sendable {
     /// Calls `body` with the schedule of the worker threads, which knows what the claims leave to it.
     func withWorkers<Result: Sendable>(_ body: (inout WorkerSchedule) -> Result) -> Result {
         state.withLock { state in
-            state.workers.bytesMax = state.claims.freeBytes
+            state.workers.bytesMax = state.claims.freeBytes + state.overdraft
             return body(&state.workers)
         }
     }
