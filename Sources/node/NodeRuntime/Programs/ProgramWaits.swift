@@ -18,6 +18,8 @@ final class ProgramWaits {
     }
 
     private static let bytesMax = 64 << 20
+    /// The bytes of waits that do not count against `NodeMemory`, so that commands can block while it is full.
+    private static let unclaimedBytesMax = 1 << 20
     /// The least time for which a cancellation is remembered, since it can overtake the request that it cancels. A
     /// request may be queued for longer, but `endIfCancelled` checks queued requests many times a second.
     private static let cancellationLifetime = Nanoseconds.seconds(10)
@@ -25,11 +27,14 @@ final class ProgramWaits {
     private static let tooMany = DatabaseError(
         .overloaded,
         "too many commands are blocked: they can use at most \(bytesMax >> 20) MiB at a leader")
+    private static let lacksMemory = DatabaseError(
+        .overloaded, "too many commands are blocked: the node is short of memory")
 
     private let raft: RaftDriver
     private let context: NodeContext
     private let intake: RequestIntake
     private var blocked = BlockedClients(bytesMax: ProgramWaits.bytesMax)
+    private let claim: NodeMemory.Claim
     private var entries: [ID: Entry] = [:]
     private var cancelled: (recent: Set<ID>, older: Set<ID>) = ([], [])
     private var isWatchingTurns = false
@@ -39,6 +44,7 @@ final class ProgramWaits {
 
     init(_ raft: RaftDriver, intake: RequestIntake) {
         (self.raft, context, self.intake) = (raft, raft.context, intake)
+        claim = NodeMemory.Claim(on: raft.context.memory)
     }
 
     var isEmpty: Bool { entries.isEmpty }
@@ -60,6 +66,10 @@ final class ProgramWaits {
         if endIfCancelled(job) { return }
         guard blocked.hasRoom(for: id, on: keys, user: program.user) else {
             return respond(to: waiter, .failed(Self.tooMany))
+        }
+        let excess = blocked.byteCount + BlockedClients.byteCount(of: keys) - Self.unclaimedBytesMax
+        guard entries[id] != nil || excess <= claim.byteCount || claim.resize(to: excess) else {
+            return respond(to: waiter, .failed(Self.lacksMemory))
         }
         respond(to: waiter, .blocked(retry: []))
         forget(id)
@@ -94,6 +104,7 @@ final class ProgramWaits {
     private func remove(_ ids: [ID]) {
         for id in ids { forget(id) }
         wake(blocked.remove(ids, now: context.now))
+        claim.set(to: min(claim.byteCount, max(0, blocked.byteCount - Self.unclaimedBytesMax)))
     }
 
     private func forget(_ id: ID) {
@@ -154,6 +165,7 @@ final class ProgramWaits {
             forget(id)
         }
         blocked = BlockedClients(bytesMax: Self.bytesMax)
+        claim.set(to: 0)
     }
 
     private func wake(_ ids: [ID]) {

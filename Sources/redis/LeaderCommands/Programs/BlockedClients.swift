@@ -85,6 +85,9 @@ public struct BlockedClients {
 
     public var isEmpty: Bool { clients.isEmpty }
 
+    /// The approximate memory of all blocked clients, in bytes.
+    public var byteCount: Int { shares.total }
+
     /// When `passOverStalled` must be called next; nil if there is no need.
     public var nextTurnEnd: Instant? { turns.first.map { $0.since + Self.turnMax } }
 
@@ -145,7 +148,7 @@ public struct BlockedClients {
         return client
     }
 
-    private static func byteCount(of keys: [HashedBytes]) -> Int {
+    public static func byteCount(of keys: [HashedBytes]) -> Int {
         keys.reduce(overheadBytes) { $0 + overheadBytes + $1.bytes.count }
     }
 
