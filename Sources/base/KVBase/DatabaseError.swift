@@ -40,7 +40,7 @@ public enum ErrorCode: UInt8, Sendable, CaseIterable {
     /// The key is the name of a table, so it cannot be used as a plain value.
     case isTable = 18
     /// The hash is large and stored in pages, so it can be read only by a program (commands that the leader evaluates).
-    /// This code is sent from format version 6 on, and only between nodes and routers.
+    /// This code is sent only between nodes and routers.
     case hasPages = 19
 }
 

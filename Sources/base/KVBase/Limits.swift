@@ -24,7 +24,7 @@ public enum Limits {
     /// write if its effects must fit into one log entry.
     public static let programWriteBytesMax = 6 << 20
     /// The most bytes of a hash in database 0 that is stored inline, in a single record. A larger hash is stored in
-    /// pages or converted to a table.
+    /// pages, unless `_keys` is split.
     public static let smallHashBytes = 32 << 10
     /// The default number of records in one page of a listing; `listPageMax` is the maximum.
     public static let listPageDefault = 500

@@ -32,7 +32,7 @@ public enum OperationCode: UInt8, Sendable {
     /// log entry as the program's effects.
     case result = 13
     /// Evaluates a blocking Redis command without writing anything, and registers the command as waiting if it would
-    /// block. Before format version 7, the response is instead delayed until one of the command's keys is written.
+    /// block.
     case wait = 14
     // Codes from 16 on occur only in a group's log (`LogCommand` and `ImportedRecord` in NodeCore).
 

@@ -141,6 +141,10 @@ public struct Node: Hashable, Sendable, ByteCodable {
     /// The number of the node's data directories.
     public var diskCount: UInt8
 
+    /// Whether a daemon can respond under this name. It cannot if the node was wiped, or if a metadata restore
+    /// recovered only its ID: the controller then gives it a name with a tilde, which no daemon may have.
+    public var hasOwnName: Bool { !name.contains("~") }
+
     public init(
         id: NodeID, name: String, rpcAddress: String, adminAddress: String, zone: String,
         isSpare: Bool, diskCount: UInt8

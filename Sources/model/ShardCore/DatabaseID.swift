@@ -1,7 +1,7 @@
 import KVBase
 
 /// A Redis database number. Database 0 is the table `_keys`, and database N the table `_dbN`. Only
-/// in database 0 can a key name a table. The others need format version 6.
+/// in database 0 can a key name a table.
 public struct DatabaseID: Hashable, Sendable, CustomStringConvertible {
     public static let count = 16
     public static let all = (0..<count).map { DatabaseID($0)! }

@@ -72,8 +72,7 @@ public struct LoadReport: Hashable, Sendable, ByteCodable {
     public var groups: [GroupLoad]
     /// The shards that had requests, costliest first.
     public var shards: [ShardLoad]
-    /// The load of the busiest shards, sent every ten seconds at the end of the heartbeat. Nodes of
-    /// release 0.1 omit it.
+    /// The load of the busiest shards, sent every ten seconds at the end of the heartbeat.
     public var heat: [ShardHeat]
     /// The node's CPU use and stalls.
     public var vitals: NodeVitals?

@@ -1,6 +1,6 @@
 import KVBase
 
-/// The measured CPU times that accompany a node's load report from format version 7. All are in microseconds.
+/// The measured CPU times that accompany a node's load report. All are in microseconds.
 public struct LoadTimings: Hashable, Sendable {
     /// For each entry of `LoadReport.groups`, in the same order, the microseconds of its leader cost that were measured
     /// rather than estimated. `shards` and `heat` hold the same for the report's lists of those names.

@@ -69,7 +69,6 @@ public struct NodeCommand: Hashable, Sendable {
         /// Check that this node can read an object of the backup. Format version 6.
         case probeSource(RestoreSource, object: String)
         /// To the group's leader: respond with `refused` if it would refuse to split this shard. Changes nothing.
-        /// Only for nodes that support format version 7.
         case checkSplit(GroupID, ShardID)
         /// To each node of both groups, before a shard changes groups without a copy: check that the node's replica of
         /// `to` can take the records from its replica of `from`, or has taken them. If the fence at this epoch is not

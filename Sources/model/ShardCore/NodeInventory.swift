@@ -90,7 +90,7 @@ public struct ReplicaInventory: Hashable, Sendable {
     public var isChanging: Bool
     public var shards: [ShardInventory]
     /// Whether the replica belongs to a quorum group. Without this flag, it would look like the only member of a Raft
-    /// group. It is encoded as an optional last byte, from format version 5.
+    /// group. It is encoded as an optional last byte.
     public var isLeaderless = false
     /// In a quorum group, the stored placement of each of `shards`. It follows `isLeaderless` if the tool supports format
     /// version 8.
@@ -165,8 +165,7 @@ public struct NodeInventory: Hashable, Sendable {
     /// The groups in the node's cluster map. They are known only while the node runs.
     public var groups: [Group]
     public var replicas: [ReplicaInventory] = []
-    /// The node's encoded `SecurityState`. Empty if it has none, or if the node or the tool
-    /// predates format version 3.
+    /// The node's encoded `SecurityState`. Empty if it has none.
     public var security: Bytes = []
     /// The format version that the node writes. It comes from the connection's handshake, and is not encoded here.
     public var formatVersion = FormatVersionRange.unstated.lowest

@@ -236,8 +236,7 @@ public struct ReplicaReport: Hashable, Sendable {
     public var hasDiverged = false
     fileprivate static let divergedState: UInt8 = 4
     /// The needed and available disk space while the replica needs a snapshot that does not fit on its disk; otherwise
-    /// nil. Sent only from format version 6 on, because older controllers would misread the heartbeat as having a
-    /// backup report.
+    /// nil.
     public var shortage: SpaceShortage?
     /// For a replica of a quorum group, the reports of the shards whose state changed since the last heartbeat. On a
     /// new connection, all its shards are reported.
@@ -365,7 +364,7 @@ public struct NodeHeartbeat: Hashable, Sendable {
     /// Confirms that the node has written the marker of a new format version to all its disks. The value is the number
     /// of that upgrade finalization (`ControllerRole.FormatVersions`), or 0 if there is nothing to confirm.
     public var marked: UInt64
-    /// The unresponsive followers of the groups led here. Nil from nodes of release 0.1.
+    /// The unresponsive followers of the groups led here.
     public var silentFollowers: [ReplicaID]?
     /// The few groups led by this node whose sequencers are furthest in the future. Sent only with
     /// `silentFollowers`.

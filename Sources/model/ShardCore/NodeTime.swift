@@ -1,7 +1,7 @@
 import KVBase
 
 /// The CPU time that requests take on nodes, as a measured and an estimated part. Most requests are timed. Requests to
-/// quorum tables, and plain reads and writes below format version 7, are only counted, and the remaining CPU time is
+/// quorum tables are only counted, and the remaining CPU time is
 /// attributed to them in proportion to their `weight`.
 public struct NodeTime: Hashable, Sendable {
     /// The replication factor that the weight of a write assumes.

@@ -3,7 +3,7 @@
 ///
 /// Routers derive it from the user's position in the cluster's list of users. Beyond 255 users, some have the same tag.
 public struct UserTag: Hashable, Comparable, Sendable {
-    /// The tag of a node's own operations, of tools, and of all requests below format version 7.
+    /// The tag of a node's own operations, and of tools.
     @inlinable public static var untagged: UserTag { UserTag(rawValue: 0) }
 
     public let rawValue: UInt8

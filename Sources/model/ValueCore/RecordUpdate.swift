@@ -56,7 +56,7 @@ public struct RecordUpdate {
             let holder = try record?.table()
             if holder == table { return ValueOutcome(ValueResponse(existed: true)) }
             // Table IDs increase, so a claim on the name of a newer table is a late command, unless `droppedTable` is
-            // that newer table. Controllers send such claims from format version 6, after a swap.
+            // that newer table. Controllers send such claims after a swap.
             if let holder, holder > table, holder != droppedTable { throw .isTable(holder) }
             if holder == nil, let value = try find(record, at: time) {
                 throw value.kind == .hash || value.kind == .pagedHash ? .isHash : .wrongKind

@@ -12,7 +12,7 @@ public enum ValueKind: UInt8, Sendable {
     case hash = 1
     /// The key is the name of a table, whose records are elsewhere.
     case table = 2
-    // From format version 6. CollectionCore defines their content, which begins with `StoredValue.pageOwner`.
+    // CollectionCore defines their content, which begins with `StoredValue.pageOwner`.
     case list = 3
     case set = 4
     case sortedSet = 5
@@ -47,7 +47,7 @@ public struct StoredValue {
     public static let kindBits: UInt8 = 60
     /// The bytes by which a hash may exceed `Limits.valueBytesMax`, to hold its expiry times.
     public static let overheadMax = 16
-    /// The size limit of a page's content from format version 7, in bytes. It is large enough for a field with the
+    /// The size limit of a page's content, in bytes. It is large enough for a field with the
     /// largest value, and must be small enough for the value of a `store` operation.
     public static let pageBytesMax = Limits.valueBytesMax + (62 << 10)
 

@@ -29,8 +29,7 @@ public final class ClusterClock: Sendable {
 
     /// Sets the nodes that vote, each with its RPC address. `own` is this daemon's name if it is a node.
     public func setVoters(_ nodes: [(name: String, address: String)], own: String? = nil) {
-        // A name with a tilde belongs to a wiped node, which never responds again.
-        let voters = nodes.filter { !$0.name.contains("~") }.map {
+        let voters = nodes.map {
             (name: $0.name, host: (try? SocketAddress.parse($0.address))?.host ?? $0.address)
         }
         core.withLock { $0.setVoters(voters, own: own) }

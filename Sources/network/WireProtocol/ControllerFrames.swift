@@ -18,8 +18,8 @@ public struct ControllerRole: Hashable, Sendable {
     /// The cluster's setting `copy.rate`, in bytes per second, or nil if it is not set. Sent to nodes from format
     /// version 7, and only with `formatVersions`.
     public var copyRate: UInt64?
-    /// The CPU time and memory that one command, script or transaction may use, or nil for the defaults. Sent to nodes
-    /// from format version 7. It is encoded after `copyRate`, which is then written as `UInt64.max` if it is nil.
+    /// The CPU time and memory that one command, script or transaction may use, or nil for the defaults. Sent to nodes.
+    /// It is encoded after `copyRate`, which is then written as `UInt64.max` if it is nil.
     public var programLimits: ProgramLimits?
 
     public struct FormatVersions: Hashable, Sendable {

@@ -109,29 +109,29 @@ public enum FrameKind: UInt8, Sendable {
     case quotaUsage = 63
     /// Node or router to each controller whose hello supports it: a `TelemetryMessage`.
     case telemetry = 64
-    /// Node to node, from format version 7: a `StrainReport`, by which a leader tells followers its client latency, or
+    /// Node to node: a `StrainReport`, by which a leader tells followers its client latency, or
     /// a follower tells leaders that it runs background work.
     case strain = 65
-    /// Router to the active controller, from format version 7: the pairs of shards that transactions need to be in the
+    /// Router to the active controller: the pairs of shards that transactions need to be in the
     /// same group (`LinkReport`).
     case transactionLinks = 66
-    /// Node to router, from format version 7: the CPU time that the node spent on requests, sent before their
+    /// Node to router: the CPU time that the node spent on requests, sent before their
     /// responses. A sequence of `RequestCost`.
     case requestCosts = 67
-    /// Router to every controller, from format version 7: a sequence of `ShardingReport`.
+    /// Router to every controller: a sequence of `ShardingReport`.
     case shardingReports = 80
-    /// Router to node, from format version 7: the blocked commands that have ended, a sequence of `WaitCancellation`.
+    /// Router to node: the blocked commands that have ended, a sequence of `WaitCancellation`.
     case waitCancellations = 68
-    /// Node to router, from format version 7: the blocked commands that must stop waiting, a sequence of `WaitNotice`.
+    /// Node to router: the blocked commands that must stop waiting, a sequence of `WaitNotice`.
     case waitNotices = 69
-    /// Node to router, from format version 7: extra amounts to charge to quotas for requests, sent before their
+    /// Node to router: extra amounts to charge to quotas for requests, sent before their
     /// responses. A sequence of `Surcharge`.
     case surcharges = 75
-    /// Between router and node, from format version 7: asks for parts of the commands or replies of a program that is
+    /// Between router and node: asks for parts of the commands or replies of a program that is
     /// too large for one frame (`PieceRequest`). Each part comes in a `piece` frame.
     case pieceRequest = 90
     case piece = 91
-    /// Router to node, from format version 7: asks the node to kill long-running scripts (`ScriptKill`). The response
+    /// Router to node: asks the node to kill long-running scripts (`ScriptKill`). The response
     /// is a `scriptKillOutcome`.
     case scriptKill = 92
     case scriptKillOutcome = 93
@@ -164,7 +164,7 @@ public enum Frame {
     }
 
     /// Writes a frame header, and returns the offset to pass to `end` after the body. Only a hello carries
-    /// `formatVersions`, in two header bytes that the first release ignores.
+    /// `formatVersions`, in two header bytes that are otherwise unused.
     public static func begin(
         _ kind: FrameKind, formatVersions: FormatVersionRange? = nil, in writer: inout ByteWriter
     ) -> Int {
@@ -274,7 +274,7 @@ public struct Hello: Hashable, Sendable {
     /// From a router: its client address and admin address. From a controller: its admin address, and that address's
     /// scheme, `http` or `https`.
     public var addresses: [String]
-    /// The sender's program version, for display. Empty for the first release.
+    /// The sender's program version, for display.
     public var version: String
     /// The format versions that the sender supports, starting at its cluster's finalized version.
     public var formatVersions: FormatVersionRange
@@ -318,7 +318,7 @@ public struct Hello: Hashable, Sendable {
         writer.write(node)
         writer.write(expects)
         writer.write(name)
-        // The first release refuses bytes after the list, but takes a longer list.
+        // The layout is frozen: later fields are further elements of the list.
         let padding = Array(repeating: "", count: Self.addressesMax - addresses.count)
         let features: [String] = supportsTelemetry ? [Self.telemetryFeature] : []
         let texts: [String] = addresses + padding + [version] + features

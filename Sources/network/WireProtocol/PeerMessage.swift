@@ -95,7 +95,6 @@ extension Message {
             writer.write(term)
             writer.write(position)
         case .retain(let term, let floor):
-            // Sent only from format version 6 on.
             writer.write(UInt8(13))
             writer.write(term)
             writer.write(floor)

@@ -1,4 +1,4 @@
-// The frames between router and node that concern large and long programs. They need format version 7.
+// The frames between router and node that concern large and long programs.
 
 import KVBase
 

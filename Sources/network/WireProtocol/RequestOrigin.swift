@@ -1,7 +1,7 @@
 import KVBase
 
 /// The client on whose behalf a router creates or drops a table, for the audit log. It optionally
-/// follows the request in a `tableRequest` frame, if the controller supports format version 6.
+/// follows the request in a `tableRequest` frame.
 public struct RequestOrigin: Hashable, Sendable {
     public var user: String
     public var address: String

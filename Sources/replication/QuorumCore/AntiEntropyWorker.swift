@@ -207,9 +207,6 @@ public struct AntiEntropyWorker: Sendable {
         case (.key, .key(let reply)):
             job?.pendingRequests.remove(at: index)
             receiveRepairReply(reply, to: question, now: now, into: &effects)
-        case (.copies, .key(.stored)):
-            forget(question, now: now)
-            job?.copy?.stored()
         case (.fill, .cursor(let cursor)):
             forget(question, now: now)
             job?.copy?.resume(at: cursor)

@@ -72,10 +72,10 @@ public struct QuorumRequest: Hashable, Sendable {
         /// Sends a batch of records to a new owner, which merges each into its own as for `KeyRequest.store`.
         case copies([RecordPage.Entry])
         /// Like `copies`, for all keys from `from` up to `to` (nil: the end of the shard), and advances the new owner's
-        /// stored copy progress. An empty span only reads that progress. From format version 6.
+        /// stored copy progress. An empty span only reads that progress.
         case fill([RecordPage.Entry], from: Bytes, to: Bytes?)
         /// Like `copies`, for a shard that is being restored from a backup. `after` is the progress of the restore
-        /// before these records. From format version 6.
+        /// before these records.
         case refill([RecordPage.Entry], after: QuorumRestoreProgress)
     }
 

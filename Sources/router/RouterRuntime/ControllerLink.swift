@@ -189,17 +189,14 @@ final class ControllerLink {
     private func readRole(from reader: inout ByteReader, of end: ControllerEnd)
         throws(DatabaseError) -> ControllerRole
     {
-        let role: ControllerRole
         do {
-            role = try ControllerRole(from: &reader)
+            return try ControllerRole(from: &reader)
         } catch {
             // `FormatVersion` has no case for such a version. The greeting alone does not prove one, since a controller
             // may greet before it has read the metadata.
             let greeted = end.connection?.peer?.formatVersions.lowest ?? .max
             throw greeted < FormatVersion.lowest.rawValue ? Self.clusterTooOld : error
         }
-        guard role.formatVersions?.finalized ?? .lowest >= .lowest else { throw Self.clusterTooOld }
-        return role
     }
 
     fileprivate func endDidClose(_ index: Int) {

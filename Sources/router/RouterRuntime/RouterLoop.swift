@@ -205,7 +205,8 @@ final class RouterLoop: LoopService {
     var lostNodes: [NodeID] { sortedNodes.filter(\.isLost).map(\.node) }
 
     func mapDidChange() {
-        status.clock.setVoters(router.core.map.nodes.elements.map { ($0.name, $0.rpcAddress) })
+        status.clock.setVoters(
+            router.core.map.nodes.elements.filter(\.hasOwnName).map { ($0.name, $0.rpcAddress) })
         for node in router.core.map.nodes.elements where nodes[node.id]?.address != node.rpcAddress
         {
             nodes[node.id]?.close()

@@ -2,7 +2,7 @@ import KVBase
 
 /// Which connections a cluster accepts. The raw values are stored and sent on the wire.
 public enum SecurityMode: UInt8, Sendable {
-    /// Any client that reaches a port may do everything, as in all clusters of the first release.
+    /// Any client that reaches a port may do everything.
     case open = 0
     /// Authentication is optional. Authenticated peers get their own permissions; others keep their
     /// previous access.

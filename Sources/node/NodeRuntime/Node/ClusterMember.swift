@@ -117,7 +117,8 @@ final class ClusterMember: ControllerLinkDelegate {
             }
         }
         context.peers.update(addresses)
-        context.clock.setVoters(nodes.map { ($0.name, $0.rpcAddress) }, own: context.settings.name)
+        context.clock.setVoters(
+            nodes.filter(\.hasOwnName).map { ($0.name, $0.rpcAddress) }, own: context.settings.name)
     }
 
     /// Answers an `inventoryRequest`: sends a frame that describes the node, then one frame per replica, then an empty

@@ -59,12 +59,13 @@ public struct Program: Sendable {
     /// after any of them.
     public var isTransaction = false
     public var largeHashes = LargeHashes.paged
-    /// Whether the transaction must fail without effect unless it reads or creates a paged hash. After that failure,
-    /// the router sends its `KV.` commands as plain operations.
+    /// Whether the transaction must fail without effect unless it reads or creates a paged hash. Only routers of
+    /// release 0.5 set it.
     public var requiresPagedHash = false
-    /// Whether the result must list the large inline hashes, which the router may convert to tables. A command that
-    /// exceeds a size limit then ends a pipeline.
-    public var convertsHashes = false
+    /// Whether a command that exceeds a size limit ends a pipeline, so that the router can send it in parts. Routers of
+    /// release 0.5 rely on two more effects: the result lists the large inline hashes, which they convert to tables,
+    /// and a hash read that is too large fails its whole transaction.
+    public var stopsAtSizeLimit = false
     /// Whether a write that is too large for its hash fails the whole transaction, instead of only that command.
     public var abortsOnOverflow = false
     /// The further shards of a split `_keys` that the program uses, all in the group of its own shard. Only a program
@@ -152,7 +153,7 @@ public struct Program: Sendable {
             writer.write(Field.scripts.rawValue)
             scripts.encode(into: &writer)
         }
-        if convertsHashes { writer.write(Field.convertsHashes.rawValue) }
+        if stopsAtSizeLimit { writer.write(Field.convertsHashes.rawValue) }
         if abortsOnOverflow { writer.write(Field.abortsOnOverflow.rawValue) }
         if !otherShards.isEmpty {
             writer.write(Field.otherShards.rawValue)
@@ -204,7 +205,7 @@ public struct Program: Sendable {
             case .isRetry: isRetry = true
             case .transfer: transfer = try TransferSize(from: &reader)
             case .scripts: scripts = try ProgramScripts(from: &reader)
-            case .convertsHashes: convertsHashes = true
+            case .convertsHashes: stopsAtSizeLimit = true
             case .abortsOnOverflow: abortsOnOverflow = true
             case .otherShards:
                 otherShards = try reader.readList(elementBytesMin: 8) {

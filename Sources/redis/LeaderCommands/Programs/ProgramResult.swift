@@ -38,7 +38,7 @@ public struct ProgramResult: Sendable {
     public var replies: [Bytes] = []
     /// The messages that scripts have published. The router sends them after the commit.
     public var messages: [Publication] = []
-    /// The inline hashes that should become tables. Empty unless `Program.convertsHashes` is set.
+    /// The inline hashes that should become tables. Empty unless `Program.stopsAtSizeLimit` is set.
     public var largeHashes: [LargeHash] = []
     /// For each script that would have failed in a sharded database, the reason. Empty unless
     /// `Program.reportsShardingObstacles` is set.

@@ -95,7 +95,7 @@ public struct ProgramRunner {
             }
             // The router may send the command again in parts, which later commands must not overtake.
             if let error, error.code == .tooLarge,
-                program.largeHashes == .versioned || program.convertsHashes
+                program.largeHashes == .versioned || program.stopsAtSizeLimit
             {
                 output.result.ending = .failed(error)
                 return false
@@ -173,14 +173,14 @@ public struct ProgramRunner {
         }
     }
 
-    /// Whether a command that has exceeded a size limit fails its whole transaction. A read of a hash does where hashes
-    /// stay inline, so that a transaction that fits a plan can be sent as one, whose replies the router builds.
+    /// Whether a command that has exceeded a size limit fails its whole transaction. A read of a hash does for a
+    /// router of release 0.5, which then sends the transaction as a plan and builds the replies itself.
     private func abortsTransaction(tooLarge command: ParsedCommand) -> Bool {
         if command.argument(0, is: "KV.PUT") { return program.abortsOnOverflow }
         guard let spec = LeaderCommands.find(command)?.spec, spec.group == .hash else {
             return false
         }
-        return spec.isWrite ? program.abortsOnOverflow : program.convertsHashes
+        return spec.isWrite ? program.abortsOnOverflow : program.stopsAtSizeLimit
     }
 
     private func checkSize(replyBytes: Int) {
@@ -222,7 +222,7 @@ public struct ProgramRunner {
     private mutating func append(_ reply: Bytes, to command: ParsedCommand) {
         replyBytes += reply.count + 4
         output.result.replies.append(reply)
-        if program.convertsHashes, let hash = evaluation.largeHash {
+        if program.stopsAtSizeLimit, let hash = evaluation.largeHash {
             output.result.largeHashes.append(hash)
         }
         if let obstacle = scripts.takeShardingObstacle() {

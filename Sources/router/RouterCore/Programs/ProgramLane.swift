@@ -138,7 +138,7 @@ final class ProgramLane {
         sentCount = batch.count
         var program = programSender.program(of: batch)
         // Where hashes stay inline, only this makes the leader stop at a read that must be sent in parts.
-        program.convertsHashes = programSender.keepsHashesInline
+        program.stopsAtSizeLimit = programSender.keepsHashesInline
         if isBlocked(destination.slot), let route, let key = queue.first!.key {
             blocked!.prepare(&program, key: key, in: keyspace.database, at: route.location)
         }
