@@ -4,6 +4,7 @@ import EventLoop
 import KVBase
 import NodeCore
 import RPC
+import ShardCore
 import Testing
 import WireProtocol
 
