@@ -29,7 +29,7 @@ final class ClockMonitor {
                 try Node(from: &reader)
             }
         }
-        core.clock.setVoters((nodes ?? []).map { ($0.name, $0.rpcAddress) })
+        core.clock.setVoters((nodes ?? []).filter(\.hasOwnName).map { ($0.name, $0.rpcAddress) })
         for session in sessions.values where session.connection.peer?.role == .node {
             session.connection.ping()
         }
