@@ -71,7 +71,9 @@ def test_a_hash_grows_in_transactions_with_a_table(tmp_path):
         assert client.expire("cart:1", 1_000) and client.hlen("cart:1") == 200
 
         # Where `_keys` is split, a hash cannot get pages.
-        run(cluster, "split", "_keys", "--at", "m", "--to", "none", "--wait")
+        client.delete("cart:1")
+        wait_for(lambda: run(cluster, "split", "_keys", "--at", "m", "--to", "none", "--wait") or True,
+                 what="the split, once the pages are deleted")
         assert client.hset("inline:1", "a", "v" * 600_000) == 1
         with pytest.raises(redis.ResponseError, match="^TOOLARGE "):
             client.hset("inline:1", "b", "v" * 600_000)

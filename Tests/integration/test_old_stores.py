@@ -89,6 +89,12 @@ class OldCluster(Cluster):
             finally:
                 kvctl.kill()
 
+    def other_group(self, shard: dict[str, int]) -> int | str:
+        """Returns a target for the shard: another group with its engine, or a new one."""
+        engines = {group["id"]: group["engine"] for group in self.groups()}
+        others = [group for group, engine in engines.items() if group != shard["group"] and engine == engines[shard["group"]]]
+        return others[0] if others else "new"
+
     def kill_all(self) -> None:
         """Leaves etcd running."""
         self.kill(*(name for name, daemon in self.daemons.items() if daemon["pid"] and is_alive(daemon["pid"])))
@@ -128,7 +134,7 @@ def old(tmp_path: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Ol
 
 def splitting(old: OldCluster) -> None:
     [shard] = old.json("shards", TABLE)["shards"]
-    old.work("split", TABLE, "--at", "k001000", "--to", 3 - shard["group"], "--no-wait")
+    old.work("split", TABLE, "--at", "k001000", "--to", old.other_group(shard), "--no-wait")
     time.sleep(1)
     old.change(1)
 
@@ -136,7 +142,7 @@ def splitting(old: OldCluster) -> None:
 def reversing(old: OldCluster) -> None:
     """The former target alone has the writes that it accepted before the move was cancelled."""
     [shard] = old.json("shards", TABLE)["shards"]
-    move = old.json("move", shard["id"], "--to", 3 - shard["group"], "--no-wait")["id"]
+    move = old.json("move", shard["id"], "--to", old.other_group(shard), "--no-wait")["id"]
     time.sleep(2)
     old.change(1)
     old.work("ops", "cancel", move, "--no-wait")

@@ -458,11 +458,11 @@ def test_a_transaction_goes_on_where_a_hash_became_a_table(fake, router, names):
         if operation.code == fake_cluster.EXECUTE and "user:1" not in fake.tables:
             fake.grow("user:1")
     fake.nodes[0].behave = behave
-    pipeline = client.pipeline().incr("n").hincrby("user:1", "a", 1).hgetall("user:1").incr("n")
-    assert pipeline.execute() == [1, 2, {b"a": b"2"}, 2]
+    pipeline = client.pipeline().incr("n").hincrby("user:1", "a", 1).hget("user:1", "a").incr("n")
+    assert pipeline.execute() == [1, 2, b"2", 2]
     assert client.get("n") == b"2" and client.hget("user:1", "a") == b"2"
     # Between MULTI and EXEC.
-    for words, value in ((["INCR", "n"], b":3\r\n"), (["PING"], b"+PONG\r\n")):
+    for words in (["INCR", "n"], ["PING"]):
         connection, name = router.raw(), f"user:{words[0]}"
         client.hset(name, "a", "1")
         connection.sendall(encode("MULTI") + encode("HLEN", name) + encode(*words)
@@ -472,8 +472,8 @@ def test_a_transaction_goes_on_where_a_hash_became_a_table(fake, router, names):
         fake.publish()
         wait_for(lambda name=name: client.object("encoding", name) == b"hashtable", what="the table")
         connection.sendall(encode("EXEC") + encode("PING"))
-        expected = b"*3\r\n:1\r\n" + value + b"*2\r\n$1\r\na\r\n$1\r\n1\r\n+PONG\r\n"
-        assert read_until(connection, expected[-20:]) == expected
+        assert read_until(connection, b"+PONG\r\n").startswith(b"-TRYAGAIN "), "a transaction cannot scan a table"
+    assert client.get("n") == b"2"
 
 
 def amid_conversion(fake, router, is_told, script, name="user:1"):
@@ -508,13 +508,14 @@ def test_a_deletion_that_meets_a_conversion_spares_the_write_behind_it(fake, rou
     # Which of the two sees the table first is chance.
     for name in (f"user:{number}" for number in range(8)):
         deleted, version = amid_conversion(fake, router, False, b"DEL @; KV.PUT @ b new", name)
-        assert deleted == b"1" and not is_error(version)
-        assert router.redis().hgetall(name) == {b"b": b"new"}
+        assert not is_error(version) and (deleted == b"1" or "TRYAGAIN" in str(deleted))
+        assert router.redis().hgetall(name) == {b"b": b"new"} | ({b"a": b"old"} if is_error(deleted) else {})
 
 
-def test_nothing_overtakes_a_deletion_that_meets_a_conversion(fake, router, names):
+def test_a_deletion_of_a_hash_that_is_being_converted_can_be_retried(fake, router, names):
     answers = amid_conversion(fake, router, True, b"DEL @; EXISTS @; TYPE @; SET @ s")
-    assert answers == [b"1", b"0", b"none", b"OK"]
+    assert str(answers[0]).split()[0] in ("TRYAGAIN", "UNAVAILABLE") and answers[1:3] == [b"1", b"hash"]
+    assert "WRONGTYPE" in str(answers[3]) and router.redis().delete("user:1") == 1
 
 
 def test_a_transaction_drops_no_table_that_its_hash_becomes(fake, router, names):

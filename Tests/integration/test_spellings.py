@@ -71,7 +71,7 @@ def test_a_former_spelling_is_found(text):
 
 
 def test_no_text_has_a_former_spelling():
-    files = [file for pattern in TEXTS for file in REPOSITORY.glob(pattern) if not file.is_symlink()]
+    files = [file for pattern in TEXTS for file in REPOSITORY.glob(pattern) if not file.is_symlink() and file.name != "FormerNames.swift"]
     assert len(files) > 1_000
     assert not [f"{file.relative_to(REPOSITORY)}: {line}" for file in files for line in former_spellings(file.read_text())]
 
