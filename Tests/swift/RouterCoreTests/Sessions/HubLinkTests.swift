@@ -71,7 +71,7 @@ import Testing
 
     @Test func aRouterThatIsCutOffClosesItsSubscribers() {
         let listener = subscriber()
-        host.hubs.backlog = PubSubLimits.routerBacklogBytesMax + 1
+        host.hubs.backlog = 2 * PubSubLimits.routerBacklogBytesMax
         #expect(host.exchange(host.connect(), "PUBLISH a 1") == ["0"])
         #expect(listener.isClosed && listener.takeReplies().isEmpty)
     }

@@ -133,9 +133,9 @@ struct TestStore {
             }
         }
         var (operations, parts) = (transaction.operations[...], [Result]())
-        if evaluatesPrograms, operations.last?.code == .execute {
+        if evaluatesPrograms, let queued = transaction.program {
             // The other operations are applied only if the program commits.
-            let program = try evaluate(operations.removeLast(), at: time)
+            let program = try evaluate(queued, at: time)
             parts = [program.result]
             if !program.isFinished { operations = [] }
         }
