@@ -32,7 +32,7 @@ import Testing
         let cluster = try TestCluster()
         try cluster.redis("MSET", "a", "1", "z", "2")
         let warning = try #require(try cluster.plan(Self.split).warning)
-        for subject in ["MULTI", "scripts", "blocking pops", "1 MiB", "32 KiB"] {
+        for subject in ["MULTI", "scripts", "blocking pops", "1 MiB", "each hash"] {
             #expect(warning.contains(subject))
         }
         #expect(!warning.contains("not checked"))

@@ -38,7 +38,7 @@ import Testing
 
     /// These show in one of a hundred runs, or of several hundred; the search begins shortly before it.
     private static let rarelySeen: [QuorumCanary: UInt64] = [
-        .unprovenFloor: 320, .anyEpoch: 190, .oneSource: 310, .sealedForMissing: 450,
+        .unprovenFloor: 320, .anyEpoch: 1_190, .oneSource: 310, .sealedForMissing: 450,
     ]
 
     /// A simulation that cannot fail shows nothing; nor does one that fails without the fault.

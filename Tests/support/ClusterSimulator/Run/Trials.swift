@@ -49,7 +49,10 @@ final class Trials {
         let outage = (core.settings.nodeDownAfter + core.settings.repairAfter) * 2
         let hosts = cluster.nodes.filter { !$0.replicas.isEmpty }
         let many = Array(hosts.prefix(cluster.nodes.count * Self.lostPercentMax / 100 + 1))
-        workload.condition = trial == .plannedWork || trial == .frozenLeader ? .healthy : .faulty
+        let isHarmless = trial == .plannedWork || trial == .frozenLeader
+        // What a disk began while it was slow can take this long.
+        if isHarmless { try cluster.run(for: .seconds(3)) }
+        workload.condition = isHarmless ? .healthy : .faulty
         switch trial {
         case .plannedWork:
             workload.pace = .busy
@@ -71,6 +74,7 @@ final class Trials {
         workload.pace = .busy
         // A new replica can report the outcome of a router's writes only after it has applied one.
         try cluster.run(for: .seconds(4))
+        try writeToShardedDatabase()
         workload.burst()
         try cluster.run(for: .milliseconds(random.below(50)))
         guard let node = random.any(of: cluster.nodes.filter(\.hasLeader)) else { return false }
@@ -78,6 +82,19 @@ final class Trials {
         // Longer than `request.deadline`, so that a stuck request fails.
         try freeze([node], for: .seconds(6))
         return true
+    }
+
+    /// Has each router log a write in every shard of the sharded database, whose few hash tags may not reach them all.
+    private func writeToShardedDatabase() throws {
+        guard let name = workload.shardedDatabase else { return }
+        let commands =
+            [["SELECT", String(name.dropFirst("_db".count))]]
+            + (0..<32).map { ["DEL", "none:\($0)"] }
+        for router in cluster.routers.indices {
+            let connection = cluster.connect(router: router)
+            defer { connection.close() }
+            try cluster.pipeline(commands, on: connection)
+        }
     }
 
     private func hideFollower(among hosts: [SimulatedNode], for outage: Nanoseconds) throws -> Bool
