@@ -197,7 +197,7 @@ def test_a_lost_site(tmp_path):
             assert "anna" in {user["name"] for user in found.json("user", "list")["users"]}
             # Whoever was interrupted runs it again.
             again = found.kvctl("backup", "restore", "--from", cluster.metadata, "-o", "json", timeout=120)
-            assert again.returncode == 7 and "range" in json.loads(again.stdout)["present"], again.stderr
+            assert again.returncode == 0 and "range" in json.loads(again.stdout)["present"], again.stderr
             found.work("backup", "now", "--scope", "data")
             listed = {table["name"]: table for table in found.json("backup", "points")["tables"]}
             assert listed["range"]["newest"] > 0
