@@ -94,7 +94,7 @@ def test_what_is_no_table_is_not_exported(cluster, tmp_path):
     client = cluster.redis()
     client.set("files:string", 1)
     client.hset("files:hash", "a", 1)
-    for name, message in [("files:string", "is a string, not a table"), ("files:hash", "is an inline hash, not a table"),
+    for name, message in [("files:string", "is a string, not a table"), ("files:hash", "is a hash, not a table"),
                           ("misspelt", "there is no table 'misspelt'")]:
         result = cluster.kvctl("table", "export", name, tmp_path / "none.csv")
         assert result.returncode == 7 and message in result.stderr, result.stderr

@@ -342,9 +342,9 @@ def test_settings():
     assert bare.stdout == listed.stdout
     rows = listed.stdout.splitlines()
     assert "propose *" in rows[1] and "*" not in rows[2]
-    assert got.stdout == "2000\n"
+    assert got.stdout == "off\n"
     assert unknown.returncode == 7 and "did you mean split.rate?" in unknown.stderr
-    assert changed.stdout == "split.rate = 500 (was 2000)\n"
+    assert changed.stdout == "split.rate = 500 (was off)\n"
 
 
 TOP = {

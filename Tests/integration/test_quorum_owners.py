@@ -61,7 +61,7 @@ def test_what_operators_are_told(cluster):
     assert refused.returncode == 2 and "may not overlap" in refused.stderr
     assert cluster.kvctl("table", "create", "led").returncode == 0
     refused = cluster.kvctl("table", "create", "led", "--if-not-exists", "--consistency", "quorum")
-    assert refused.returncode == 7 and "is not a quorum table: it already existed" in refused.stderr
+    assert refused.returncode == 7 and "already exists, and is not a quorum table" in refused.stderr
     assert "drop" not in refused.stderr
     shard = cluster.json("table", "describe", "loose")["shards"][0]["id"]
     refused = cluster.kvctl("shard", "move", str(shard))
