@@ -16,6 +16,7 @@ private struct Comparison {
         id: OperationID(7), kind: .replaceReplica, step: .catchingUp, group: GroupID(1),
         old: FakeClusterState.placement(on: 3), new: FakeClusterState.placement(on: 4))
     var machine: ReplicaReplacement
+    var now = FakeClusterState.start
     private var index: UInt64 = 1_000
 
     init() throws {
@@ -28,7 +29,7 @@ private struct Comparison {
     /// Returns the next stored step, if any.
     mutating func advance() -> OperationRecord.Step? {
         let actions = machine.advance(
-            OperationSnapshot(starting: record), in: cluster, now: FakeClusterState.start)
+            OperationSnapshot(starting: record), in: cluster, now: now)
         for case .verdict(let verdict, _) in actions { add(verdict, next: 8) }
         return actions.storedChange?.record.step
     }
@@ -66,6 +67,22 @@ private struct Comparison {
         var run = try Comparison()
         let next = run.report(digests)
         #expect(next == step && run.outvoted == outvoted)
+    }
+
+    @Test func aVoterThatNeverSendsADigestDelaysButDoesNotBlock() throws {
+        var run = try Comparison()
+        run.cluster.stop(3)
+        var steps = [run.report([7, 0, 0, 7])]
+        for _ in 0..<3 {
+            _ = run.machine.commandEnded(
+                CommandOutcome(id: 1, controllerTerm: Term(1), error: nil),
+                about: .shard(ShardID(1)),
+                OperationSnapshot(starting: run.record), in: run.cluster, now: run.now)
+            run.now = run.now + .seconds(20)
+            steps.append(run.advance())
+        }
+        #expect(steps == [nil, nil, nil, .swapping])
+        #expect(run.cluster.verdicts.isUnconfirmed(ReplicaID(14)))
     }
 
     @Test func anUnconfirmedCopyDoesNotVoteBesideItsSource() throws {
@@ -140,7 +157,8 @@ private struct Comparison {
     }
 
     @Test func aCopyStaysUnconfirmedThroughAFailoverUntilAVerification() throws {
-        let simulation = ShardOperationTests.cluster(seed: 3, ShardOperationTests.options(spares: 2))
+        let simulation = ShardOperationTests.cluster(
+            seed: 3, ShardOperationTests.options(spares: 2))
         let copy = try #require(Self.placements(simulation).first?.replica)
         simulation.controller?.records.record(.unconfirmed(copy), in: GroupID(1))
         simulation.run(for: .seconds(1))

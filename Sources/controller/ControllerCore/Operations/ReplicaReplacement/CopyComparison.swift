@@ -39,10 +39,15 @@ struct CopyComparison: Sendable {
     private static let bytesInFlightMax: UInt64 = 256 << 20
     /// A group refuses a shard briefly during a split or merge, and for good if it does not have all its records.
     private static let refusalsMax = 5
+    /// After this many requests that only the copy has answered in time, a voter counts as unavailable. It may itself
+    /// wait for this replacement, as one does that needs a resync.
+    private static let timeoutsMax: UInt64 = 3
 
     /// The shards that have not been started, or nil before the comparison begins.
     private var queue: ArraySlice<Shard>?
     private var attempts = SortedRecords<ShardID, Attempt>()
+    /// The voters whose digests are no longer waited for.
+    private var silent: Set<ReplicaID> = []
     /// Whether some shard was skipped, or lacked a second witness.
     private var isUnconfirmed = false
     private(set) var outcome = Outcome.running
@@ -64,7 +69,7 @@ struct CopyComparison: Sendable {
         let voters = Self.availableVoters(record, group, leader, cluster)
         var actions: [OperationAction] = []
         for attempt in Array(attempts.elements) where outcome == .running {
-            actions += review(attempt, voters, record, group, cluster)
+            actions += review(attempt, voters, record, group, cluster, now)
         }
         guard outcome == .running else { return actions }
         admitShards(above: leader.report.applied, cluster)
@@ -175,7 +180,7 @@ struct CopyComparison: Sendable {
     /// Ends the attempt if its shard has changed, or if its digests decide it.
     private mutating func review(
         _ attempt: Attempt, _ voters: [ReplicaID], _ record: OperationRecord, _ group: GroupStatus,
-        _ cluster: some ReplacementCluster
+        _ cluster: some ReplacementCluster, _ now: Instant
     ) -> [OperationAction] {
         let id = attempt.shard.id
         let forget = OperationAction.forgetCommands(about: .shard(id))
@@ -200,7 +205,13 @@ struct CopyComparison: Sendable {
             $0.index == copy.index && group.placementIndex(replica: $0.replica) != nil
         }
         let tally = DigestTally(votes, of: group.record.placements.count, cluster.verdicts)
-        let isComplete = voters.allSatisfy { voter in votes.contains { $0.replica == voter } }
+        let missing = voters.filter { voter in !votes.contains { $0.replica == voter } }
+        if case .reading(let deadline) = attempt.step, now >= deadline,
+            attempt.timeouts + 1 >= Self.timeoutsMax
+        {
+            silent.formUnion(missing)
+        }
+        let isComplete = !votes.isEmpty && missing.allSatisfy(silent.contains)
         // A majority that agrees with the copy need not wait for a slow voter, unless that one may lose a dispute.
         let isSettled =
             tally.majority?.hasSameRecords(as: copy) == true && cluster.verdicts.disputes[id] == nil
