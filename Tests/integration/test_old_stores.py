@@ -159,8 +159,11 @@ def receiving_a_snapshot(old: OldCluster) -> None:
 
 
 def restoring(old: OldCluster) -> None:
+    time.sleep(1.5)
+    moment = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
+    time.sleep(1.5)
     old.work("data-backup", "now")
-    old.work("restore-table", TABLE, "--as", "restored", "--no-wait")
+    old.work("restore-table", TABLE, "--at", moment, "--as", "restored", "--no-wait")
     time.sleep(1)
 
 
@@ -281,7 +284,7 @@ def test_new_daemons_neither_join_nor_raise_a_live_cluster(old, tmp_path):
                    f"--listen-admin=127.0.0.1:{free_port()}", *flags]
         with log.open("w") as output, subprocess.Popen(command, stdout=output, stderr=output) as daemon:
             try:
-                wait_for(lambda log=log: "the cluster is at format version 6" in log.read_text(), what="the refusal")
+                wait_for(lambda log=log: "kvctl cluster upgrade --offline" in log.read_text(), what="the refusal")
                 # The controller looks at the daemons' versions twice a second.
                 time.sleep(1.5)
             finally:
