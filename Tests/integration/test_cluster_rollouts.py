@@ -111,6 +111,8 @@ def test_an_older_cluster_is_upgraded_only_offline(lab, release):
     require_release("0.5")
     (package,) = (package for package in packages_of("0.5") if package.name.startswith("kvctl_"))
     subprocess.run(["dpkg-deb", "--extract", package, lab.operator.path("released")], check=True)
+    # That kvctl does not know `backup: none`.
+    lab.operator.run("sed", "-i", "/^backup:/d", "cluster.yaml").check_returncode()
     lab.operator.run("sh", "-c", "released/usr/bin/kvctl cluster apply --yes --password-file password", timeout=400).check_returncode()
     with Load(lab) as load:
         before = processes(lab)
