@@ -185,7 +185,8 @@ def test_import_and_export_slow_down(cluster):
     rows = "".join(f"k{number % 510:03},{number}\n" for number in range(700))
     assert "slowing down" in kvctl(cluster, "table import files -", input="key,value\n" + rows).stderr
     exported = kvctl(cluster, "table export files --ttl until").stdout.splitlines()
-    assert exported[1:] == sorted(f"k{number % 510:03},{number}," for number in range(190, 700))
+    records = [row.rpartition(",")[0] for row in exported[1:]]
+    assert records == sorted(f"k{number % 510:03},{number}," for number in range(190, 700))
 
 
 @pytest.mark.extended

@@ -21,9 +21,10 @@ struct QuorumReads: Sendable {
     var count: Int { pending.count }
     /// The end of the log when the oldest waiting read arrived.
     var oldestLogEnd: LogIndex? { pending.first?.last }
+    var isInFlight: Bool { confirmed < sent }
     /// Whether a heartbeat round should start now: reads are waiting for a round that has not been sent, and no round
     /// is in flight.
-    var needsRound: Bool { confirmed >= sent && (pending.last?.round ?? 0) > sent }
+    var needsRound: Bool { !isInFlight && (pending.last?.round ?? 0) > sent }
 
     mutating func add(token: UInt64, index: LogIndex, last: LogIndex) {
         pending.append((token, sent + 1, index, last))
@@ -84,7 +85,7 @@ extension Leadership {
     /// Serves the reads whose round a majority has answered. A round must end even if a commit has released its reads,
     /// or the next one could not start.
     mutating func finishReads(_ membership: Membership, into effects: inout Effects) {
-        guard reads.confirmed < reads.sent else { return }
+        guard reads.isInFlight else { return }
         let round = reached(membership, own: .max, unknown: 0) { $0.acknowledgedRound } ?? 0
         if round > reads.confirmed {
             for index in followers.indices {
@@ -97,6 +98,9 @@ extension Leadership {
 
 extension Replica {
     public var canQueueRead: Bool { (leadership?.reads.count ?? 0) < tuning.quorumReadsMax }
+
+    /// Whether a round is in flight, so that a new read would have to wait for the next one.
+    public var isConfirmingReads: Bool { leadership?.reads.isInFlight ?? false }
 
     /// The last entry that precedes all waiting reads, or nil if none waits. Later writes must not be acknowledged
     /// before they are committed, because a read that has to be repeated could see them.

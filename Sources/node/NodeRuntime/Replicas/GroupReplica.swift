@@ -195,7 +195,11 @@ final class GroupReplica: HandoverReplica, ImportingReplica {
         defer { writes.counter.unchargedWrites.removeAll() }
         if writes.holds.hasReleased { admitReleased() }
         if !programs.log.commits.isIdle { programs.log.commits.advance() }
-        guard writes.requests.hasUnlogged || programs.hasWaiting else { return confirmReads() }
+        guard writes.requests.hasUnlogged || programs.hasWaiting else {
+            // The next round cannot start yet, so later reads may still join it.
+            if !raft.core.isConfirmingReads { confirmReads() }
+            return
+        }
         let wallClock = writes.beginTurn()
         if programs.hasWaiting { programs.evaluate(wallClock: wallClock) }
         confirmReads()

@@ -43,7 +43,8 @@ final class RaftDriver {
     private var nextMembershipToken: UInt64 = 1
     /// After an append was dropped for lack of capacity, all appends are dropped until this time.
     private var silentUntil = Instant.origin
-    /// The confirmation that this turn's reads share, until it is passed to the core.
+    /// The confirmation that new reads share, until it is passed to the core: at the end of the turn in which no
+    /// earlier round is in flight, or before a write.
     @exclusivity(unchecked) private var openConfirmation: UInt32?
 
     init(
@@ -80,7 +81,10 @@ final class RaftDriver {
     // MARK: Stepping
 
     /// Passes an event to the Raft core. The caller must then call `persistAndSend` and `finishEffects`.
-    func step(_ event: Event, at now: Instant) { core.step(event, now: now, into: &effects) }
+    func step(_ event: Event, at now: Instant) {
+        core.step(event, now: now, into: &effects)
+        if openConfirmation != nil, !core.isConfirmingReads { markDirty() }
+    }
 
     /// Stages the Raft core's log records on the disk, sends its messages, and adds its committed entries to `backlog`.
     /// Those entries are applied in this turn if a request may wait for them (`isAwaited`) or `followerBatchBytes` have
@@ -165,7 +169,7 @@ final class RaftDriver {
         return waiter
     }
 
-    /// Returns the event that asks for the confirmation of this turn's reads, if there are any. It must precede the
+    /// Returns the event that asks for the confirmation of the new reads, if there are any. It must precede the
     /// proposal of this turn's writes, so that their commit confirms the reads too.
     func takeReadEvent() -> Event? { openConfirmation.take().map { .read(token: UInt64($0)) } }
 
