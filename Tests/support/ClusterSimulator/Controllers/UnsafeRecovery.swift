@@ -101,13 +101,20 @@ public final class UnsafeRecovery {
         cluster.world.schedule(after: .seconds(5)) { active.start() }
     }
 
-    /// A suspect follower is resynchronized only while its group has a majority without it, and a move waits for that.
-    /// So the operator replaces the group's lost voter, on a new node.
+    /// A suspect follower is resynchronized only while its group has a majority without it, and a move waits for that,
+    /// as does the deletion of a former copy. So the operator replaces the group's lost voter, on a new node.
     private func replaceVoterThatBlocksResync() {
         guard cluster.world.now >= nextReplacementAt, operators.isIdle else { return }
         nextReplacementAt = cluster.world.now + .seconds(30)
-        for move in cluster.operations where move.step == .verifying {
-            guard let id = move.work?.target, let group = cluster.core?.groups[id] else { continue }
+        guard let core = cluster.core else { return }
+        let targets = cluster.operations.filter { $0.step == .verifying }.compactMap(\.work?.target)
+        let successors = core.records.pendingDeletions.former.elements.flatMap { former in
+            core.shards.elements.filter {
+                $0.table == former.record.table && $0.range.overlaps(former.record.range)
+            }.map(\.group)
+        }
+        for id in targets + successors {
+            guard let group = core.groups[id] else { continue }
             let hosts = group.record.placements.compactMap { cluster.node($0.node) }
             guard let lost = hosts.first(where: { !$0.process.isRunning }),
                 hosts.contains(where: {
@@ -178,7 +185,11 @@ public final class UnsafeRecovery {
                 held.ownership == .owned && held.shard.id == shard.id
                     && held.shard.epoch == shard.epoch && held.shard.range == shard.range
             }
-            if !isEqual { return "group \(group) holds \(held), but the map has \(mapped)" }
+            guard !isEqual else { continue }
+            let kept = core.records.pendingDeletions.former.elements.map {
+                "; the former copy of operation \($0.record.operation): \($0.note)"
+            }
+            return "group \(group) holds \(held), but the map has \(mapped)" + kept.joined()
         }
         return nil
     }
@@ -218,7 +229,9 @@ public final class UnsafeRecovery {
         }
         recorder.count(reported.isEmpty ? "recovery.complete" : "recovery.reportedLoss")
         let complete = survivingShards.values.joined().filter { $0.sourceGroup == nil }.map(\.shard)
-        for table in cluster.core?.tables.elements ?? [] {
+        let tables = cluster.core?.tables.elements ?? []
+        let names = tables.map { Bytes($0.name.utf8) }
+        for table in tables {
             let (old, new) = (before[table.id] ?? [:], after[table.id] ?? [:])
             recorder.count("recovery.comparedRecords", old.count)
             let changed = Set(old.keys).union(new.keys).filter { old[$0] != new[$0] }
@@ -226,7 +239,11 @@ public final class UnsafeRecovery {
                 let hasSurvived = complete.contains {
                     $0.table == table.id && $0.range.contains(key)
                 }
-                if new[key] == nil, !hasSurvived, reported.contains(table.name[...]) { continue }
+                // The reconciliation writes the lost claim of a table's name again.
+                let isClaim = table.name == Table.keyspace && names.contains(key)
+                if new[key] == nil || isClaim, !hasSurvived, reported.contains(table.name[...]) {
+                    continue
+                }
                 recorder.fail(
                     .ownership,
                     "key \(KeyText.text(key)) of table \(table.name) had version \(old[key] ?? .zero), and has "

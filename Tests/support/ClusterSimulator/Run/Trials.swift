@@ -74,7 +74,7 @@ final class Trials {
         workload.pace = .busy
         // A new replica can report the outcome of a router's writes only after it has applied one.
         try cluster.run(for: .seconds(4))
-        try writeToShardedDatabase()
+        try writeToEveryShard()
         workload.burst()
         try cluster.run(for: .milliseconds(random.below(50)))
         guard let node = random.any(of: cluster.nodes.filter(\.hasLeader)) else { return false }
@@ -84,12 +84,18 @@ final class Trials {
         return true
     }
 
-    /// Has each router log a write in every shard of the sharded database, whose few hash tags may not reach them all.
-    private func writeToShardedDatabase() throws {
-        guard let name = workload.shardedDatabase else { return }
-        let commands =
-            [["SELECT", String(name.dropFirst("_db".count))]]
-            + (0..<32).map { ["DEL", "none:\($0)"] }
+    /// Has each router log a write in every shard of the tables and the sharded database, which the clients' few keys may
+    /// not reach since the router last started.
+    private func writeToEveryShard() throws {
+        let tables = cluster.core?.tables.elements.filter { $0.quorum == nil && $0.database == nil }
+        // The clients' keys begin with two digits.
+        var commands = (tables ?? []).flatMap { table in
+            (10..<100).map { ["KV.DEL", table.name, "\($0)-none"] }
+        }
+        if let name = workload.shardedDatabase {
+            commands.append(["SELECT", String(name.dropFirst("_db".count))])
+            commands += (0..<32).map { ["DEL", "none:\($0)"] }
+        }
         for router in cluster.routers.indices {
             let connection = cluster.connect(router: router)
             defer { connection.close() }
@@ -170,7 +176,10 @@ final class Trials {
         cluster.recorder.record("\(victim.name) dies while operation \(copy.id) is stuck")
         victim.crash()
         let started = try repairs { try cluster.run(for: outage) }
-        if !started.contains(where: { $0.group == copy.group }) {
+        // Repair gives the node time to return if one zone would otherwise get a majority.
+        let isDelayed =
+            cluster.core?.repairDelays.contains { $0.groups.contains(copy.group) } == true
+        if !isDelayed, !started.contains(where: { $0.group == copy.group }) {
             try cluster.fail(
                 .repair, "the repair of group \(copy.group) waits for operation \(copy.id)")
         }
