@@ -72,7 +72,9 @@ struct ReplicaVerdicts: Sendable {
     /// Adds the unconfirmed copies that an earlier controller has stored.
     mutating func restore(_ durable: DurableState, now: Instant) {
         for (replica, group) in durable.copies {
-            add(.unconfirmed(replica), in: group, next: OperationID(durable.nextOperation), now: now)
+            add(
+                .unconfirmed(replica), in: group, next: OperationID(durable.nextOperation), now: now
+            )
             stored.insert(replica)
         }
     }
