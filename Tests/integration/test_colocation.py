@@ -12,6 +12,14 @@ def describe(cluster, name):
     return cluster.json("table", "describe", name)
 
 
+def separate(cluster, first, second):
+    """Puts the only shard of `second` into another group than `first`, and returns it."""
+    (shard,) = describe(cluster, second)["shards"]
+    if describe(cluster, first)["groups"] == [shard["group"]]:
+        do(cluster, "shard", "move", shard["id"], "--wait")
+    return shard
+
+
 def count(client, *places):
     """Increments each field in one MULTI block, as every pipeline of redis-py does by default."""
     pipeline = client.pipeline()
@@ -25,9 +33,7 @@ def test_colocation_and_the_transaction_scope(cluster):
     order = (("orders", "a"), ("users", "z"))
     for name in ("orders", "users"):
         do(cluster, "table", "create", name)
-    (users,) = describe(cluster, "users")["shards"]
-    if describe(cluster, "orders")["groups"] == [users["group"]]:
-        do(cluster, "shard", "move", users["id"], "--wait")
+    users = separate(cluster, "orders", "users")
     with pytest.raises(redis.ResponseError, match="kvctl table colocate"):
         count(client, *order)
 
@@ -47,3 +53,24 @@ def test_colocation_and_the_transaction_scope(cluster):
     described = describe(cluster, "users")
     assert (len(described["groups"]), described["transactions"], described.get("colocation")) == (2, "shard", None)
     assert count(client, ("users", "b"), ("users", "y"), ("users", "b")) == [1, 1, 2]
+
+
+def test_tables_of_an_application_come_together(cluster):
+    client = cluster.redis()
+    for name in ("people", "by-mail"):
+        client.execute_command("KV.CREATE", name)
+    separate(cluster, "people", "by-mail")
+
+    def succeeds():
+        try:
+            return count(client, ("people", "7"), ("by-mail", "a"))
+        except redis.ResponseError:
+            return None
+
+    assert wait_for(succeeds, what="repair to bring the tables together") == [1, 1]
+
+    wait_for(lambda: not describe(cluster, "people")["colocation"]["separated"], what="the end of the reunion")
+    client.execute_command("KV.CREATE", "by-name", "PARTITION", "HASH", "WITH", "people")
+    assert count(client, ("people", "7"), ("by-name", "a"), ("by-name", "z")) == [2, 1, 1]
+    with pytest.raises(redis.ResponseError, match="there is no table named nobody$"):
+        client.execute_command("KV.CREATE", "by-age", "WITH", "nobody")

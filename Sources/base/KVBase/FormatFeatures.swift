@@ -18,6 +18,9 @@ extension FormatVersion {
     @inlinable public static var markedRetries: Self { .eighth }
     /// The first format version in which routers report lost messages of committed writes to the pub/sub hub.
     @inlinable public static var lossReports: Self { .eighth }
+    /// The first format version in which routers report that colocated tables are still used together, and a new table
+    /// can name a partner.
+    @inlinable public static var colocationUse: Self { .eighth }
     /// The first format version in which each log entry carries the time against which it checks expiry.
     @inlinable public static var loggedTime: Self { .eighth }
     /// The first format version in which daemons witness how far each other's disks and the metadata have come.

@@ -92,7 +92,12 @@ public struct Controller: Sendable {
         case .unreachable(let connection, let node):
             liveness.observeUnreachable(node, by: connection, &records, &outbox)
         case .clientHeat(let clients): loadRecorder.countClientHeat(clients, records, outbox)
-        case .nodeStops(let connection): liveness.recordShutdown(on: connection, &records, &outbox)
+        case .nodeStops(let connection):
+            guard let id = records.nodes.id(on: connection) else { break }
+            liveness.recordShutdown(of: id, &records, &outbox)
+        case .nodeStopped(let name):
+            guard let node = try? records.find(node: name), node.connection == nil else { break }
+            liveness.recordShutdown(of: node.record.id, &records, &outbox)
         case .connectionClosed(let connection):
             liveness.connectionClosed(connection, &records, &outbox)
         case .tableRequest(let request, let body, let user)

@@ -50,6 +50,8 @@ public enum ControllerEvent: Sendable {
     case clientHeat([ClientHeat])
     /// The node on this connection announces a clean shutdown. `connectionClosed` follows.
     case nodeStops(ConnectionID)
+    /// The node of this name announced a clean shutdown shortly before this controller became active.
+    case nodeStopped(String)
     case connectionClosed(ConnectionID)
     /// A request about tables, such as creating or dropping one. If a router sends it for a client, `user` is that
     /// client's user name.

@@ -89,6 +89,7 @@ enum RuleScheduler {
                 operation: id, in: cluster)
             OperationRunner.startCancel(status, &cluster, &outbox)
         case .endReunion(let table): ColocationChanges.endReunion(of: table, &cluster, &outbox)
+        case .endColocation(let table): ColocationChanges.lapse(table, &cluster, &outbox)
         case .hintReplicas(let group, let change):
             HintReplicaChanges.apply(change, to: group, because: reason, &cluster, &outbox)
         case .dissolve(let group):

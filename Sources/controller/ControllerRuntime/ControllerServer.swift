@@ -363,6 +363,7 @@ final class ControllerServer: LoopService {
             "acts",
             [LogField("term", term), LogField("after_ms", took.count / 1_000_000)],
             event: .controllerActivated)
+        frames.repeatStops()
         for session in sessions.values { session.sendRole(of: core) }
         if let state = core.controller?.security.state, state.number > 0 {
             security.distribute(state)

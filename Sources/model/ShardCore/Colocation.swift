@@ -15,11 +15,11 @@ public struct Colocation: Hashable, Sendable {
     public var isDeclared = false
     /// The name of the client whose transaction caused the set to be inferred, or empty for a declared set.
     public var client = ""
-    /// Whether the set's shards wait to be moved back into one group, after a transaction was refused because an
-    /// automatic move had separated its keys.
+    /// Whether the set's shards wait to be moved back into one group, after a transaction was refused because its keys
+    /// were in different groups.
     public var awaitsReunion = false
-    /// Whether a restore or swap brought the table into its set, so that all shards of the set must
-    /// be moved into one group, wherever they were created. Implies `awaitsReunion`.
+    /// Whether a restore, a swap or refused transactions brought the table into its set, so that all shards of the set
+    /// must be moved into one group, wherever they were created. Implies `awaitsReunion`.
     public var isDisplaced = false
 
     public init(set: UInt32) { self.set = set }

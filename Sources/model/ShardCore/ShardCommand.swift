@@ -214,3 +214,13 @@ extension KeyRange {
     /// An upper bound on the bytes of a metadata record besides the shard's boundary keys.
     private static let recordBytes = 16 << 10
 }
+
+extension DatabaseError {
+    /// Returns the retryable error for a request or command on a shard that a large commit has locked. The controller
+    /// recognizes it by its text.
+    public static func locked(_ shard: ShardID) -> DatabaseError {
+        DatabaseError(
+            .unavailable,
+            "shard \(shard) is storing the changes of a large script or transaction; try again")
+    }
+}

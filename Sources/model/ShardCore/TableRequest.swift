@@ -53,12 +53,12 @@ public struct QuorumTableOptions: Hashable, Sendable {
 
 public enum TableRequest: Hashable, Sendable {
     /// Creates a table. `splitPoints` are the start keys of the second and later shards of a RANGE
-    /// table, in ascending order. With `ifMissing`, which HSET on a new name sets, an existing
-    /// table counts as success.
+    /// table, in ascending order. With `ifMissing`, an existing table counts as success. `partner` names a table
+    /// with which the new one is colocated, and needs `FormatVersion.colocationUse`.
     case create(
         name: String, partitioning: Partitioning, engine: EngineKind, replicas: UInt8?,
         splitPoints: [Bytes], ifMissing: Bool, acks: WriteAcks = .majority,
-        quorum: QuorumTableOptions? = nil)
+        quorum: QuorumTableOptions? = nil, partner: String? = nil)
     case drop(name: String)
     /// Converts the inline hash stored under the key `name` into a table, as when the hash has outgrown its record.
     case grow(name: String)
@@ -74,7 +74,7 @@ public enum TableRequest: Hashable, Sendable {
 
     public var isRepeatable: Bool {
         switch self {
-        case .create(_, _, _, _, _, let ifMissing, _, _): ifMissing
+        case .create(_, _, _, _, _, let ifMissing, _, _, _): ifMissing
         case .drop, .flush: false
         case .confirmMap, .grow, .number: true
         }
@@ -84,9 +84,9 @@ public enum TableRequest: Hashable, Sendable {
         switch self {
         case .create(
             let name, let partitioning, let engine, let replicas, let splits, let ifMissing,
-            let acks, let quorum):
-            // Kind 5 is a table with an acknowledgement level, and kind 6 a quorum table.
-            writer.write(UInt8(quorum != nil ? 6 : acks == .majority ? 1 : 5))
+            let acks, let quorum, let partner):
+            // Kind 5 is a table with an acknowledgement level, kind 6 a quorum table, and kind 9 kind 5 with a partner.
+            writer.write(UInt8(quorum != nil ? 6 : partner != nil ? 9 : acks == .majority ? 1 : 5))
             writer.write(name)
             partitioning.encode(into: &writer)
             writer.write(engine.rawValue)
@@ -95,8 +95,9 @@ public enum TableRequest: Hashable, Sendable {
             writer.write(ifMissing)
             if let quorum {
                 quorum.encode(into: &writer)
-            } else if acks != .majority {
+            } else if acks != .majority || partner != nil {
                 writer.write(acks.rawValue)
+                if let partner { writer.write(partner) }
             }
         case .drop(let name):
             writer.write(UInt8(2))
@@ -114,7 +115,7 @@ public enum TableRequest: Hashable, Sendable {
 
     public init(from reader: inout ByteReader) throws(DatabaseError) {
         switch try reader.readUInt8() {
-        case let kind where kind == 1 || kind == 5 || kind == 6:
+        case let kind where [1, 5, 6, 9].contains(kind):
             let name = try reader.readString()
             let partitioning = try Partitioning(from: &reader)
             let engine: EngineKind = try reader.readEnum()
@@ -126,8 +127,9 @@ public enum TableRequest: Hashable, Sendable {
                 name: name, partitioning: partitioning, engine: engine,
                 replicas: replicas == 0 ? nil : replicas, splitPoints: splits,
                 ifMissing: try reader.readBool(),
-                acks: kind == 5 ? try reader.readEnum() : .majority,
-                quorum: kind == 6 ? try QuorumTableOptions(from: &reader) : nil)
+                acks: kind == 5 || kind == 9 ? try reader.readEnum() : .majority,
+                quorum: kind == 6 ? try QuorumTableOptions(from: &reader) : nil,
+                partner: kind == 9 ? try reader.readString() : nil)
         case 2: self = .drop(name: try reader.readString())
         case 3: self = .confirmMap
         case 4: self = .grow(name: try reader.readString())

@@ -28,7 +28,7 @@ public struct TablePermissions: OptionSet, Hashable, Sendable {
 
     public static let read = TablePermissions(rawValue: 1)
     public static let write = TablePermissions(rawValue: 2)
-    /// Allows creating a table, explicitly or by writing to a name that has none yet, and creating a database.
+    /// Allows creating a table or a database.
     public static let create = TablePermissions(rawValue: 4)
     public static let drop = TablePermissions(rawValue: 8)
     public static let all: TablePermissions = [.read, .write, .create, .drop]

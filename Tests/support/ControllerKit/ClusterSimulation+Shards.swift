@@ -71,6 +71,7 @@ extension ClusterSimulation {
         guard fleet.hasMajority(group), leader(of: group) != nil else {
             return (DatabaseError(.unavailable, "the group cannot commit"), .zero)
         }
+        if command.shard == lockedShard { return (.locked(command.shard), .zero) }
         var held = states[group] ?? GroupShards(group)
         let sequencer = append(to: group)
         defer {

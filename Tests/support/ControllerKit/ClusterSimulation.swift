@@ -115,6 +115,8 @@ final class ClusterSimulation {
     var verificationsStopped: [OperationID] = []
     /// Counts of shards that were held by request.
     var holdCount = 0
+    /// A shard that stores a large commit, and refuses commands meanwhile.
+    var lockedShard: ShardID?
     /// What leaders report, by group.
     var loads: [GroupID: LoadReport] = [:]
     var sizes: [ShardID: ShardReport] = [:]

@@ -1,10 +1,25 @@
 // Daemons crash or stop while clients write.
 
+import ControllerCore
 import KVBase
 import ShardCore
 import Testing
 
+@testable import ClusterSimulator
+
 @Suite struct ProcessKillTests {
+    /// The active controller is gone before it can store the node's notice.
+    @Test func aCleanStopOutlivesTheController() throws {
+        let cluster = try TestCluster(controllers: 3)
+        try cluster.waitUntilHealthy()
+        let active = try #require(cluster.simulation.activeController)
+        try cluster.crash(active.name)
+        try cluster.beginStop("node-1")
+        try cluster.poll("a successor that knows of the stop") {
+            cluster.simulation.activeController?.core?.cleanlyStoppedNodes.count == 1
+        }
+    }
+
     enum Victim: CaseIterable { case leader, follower, spare, router, controller }
 
     @Test(arguments: Victim.allCases)

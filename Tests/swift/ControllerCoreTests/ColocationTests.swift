@@ -69,6 +69,35 @@ import Testing
         report(shards[0], try #require(shards.first { $0.group != shards[0].group }))
     }
 
+    private func keepRefusing(_ first: Shard, _ second: Shard) {
+        for _ in 0..<3 {
+            report(first, second)
+            simulation.run(for: .seconds(1))
+        }
+    }
+
+    private func setSize(of name: String, to bytes: UInt64) throws {
+        let shard = try shard(name)
+        simulation.sizes[shard.id] = ShardReport(
+            shard: shard.id, epoch: shard.epoch, bytes: bytes, records: 1)
+        simulation.run(for: .seconds(1))
+    }
+
+    private func create(_ name: String, with partner: String, engine: EngineKind = .lsm) -> String?
+    {
+        let number = UInt64(2_000 + simulation.responses.count)
+        simulation.request(
+            number,
+            .create(
+                name: name, partitioning: .hash(virtualRanges: 4), engine: engine, replicas: nil,
+                splitPoints: [], ifMissing: false, partner: partner))
+        simulation.run(for: .seconds(2))
+        guard let response = simulation.responses[RequestID(number)]?.first else {
+            return "no answer"
+        }
+        return response?.message
+    }
+
     @Test(
         arguments: [nil, ("split.rate", "2000"), ("split.bytes", "16MiB")] as [(String, String)?])
     func noRuleSeparatesTablesThatSharedATransaction(limit: (name: String, value: String)?) throws {
@@ -102,11 +131,8 @@ import Testing
         try loadUntilSeparated()
         if afterTheMove { simulation.run(for: .seconds(30)) }
         // The application's transactions span all its keys.
-        for _ in 0..<30 where groups.count > 1 {
+        for _ in 0..<40 where groups.count > 1 {
             try reportRefusal()
-            #expect(
-                simulation.controller?.tables.colocated.awaitingReunion.isEmpty == false
-                    || groups.count == 1)
             simulation.run(for: .seconds(2))
         }
         report(try shard("t"), try shard("u"))
@@ -117,9 +143,73 @@ import Testing
             log)
     }
 
-    @Test func whatAnOperatorSeparatedStaysApartUntilItIsDeclared() throws {
+    @Test func aStrayTransactionGathersNothing() throws {
+        try loadUntilSeparated()
+        // Several routers see the same burst.
+        for _ in 0..<3 { try reportRefusal() }
+        simulation.run(for: .seconds(30))
+        #expect(try groups.count > 1 && stored("t").colocation == nil, log)
+    }
+
+    @Test func aSmallTableFollowsItsTransactionsWhoeverPlacedIt() throws {
         try #require(ask(.move(try shard("u").id, to: .any)) == nil)
-        try reportRefusal()
+        try setSize(of: "u", to: 1 << 20)
+        let home = try shard("t").group
+        keepRefusing(try shard("t"), try shard("u"))
+        simulation.run(for: .seconds(20))
+        #expect(groups == [home], log)
+        #expect(
+            try stored("u").colocation?.client == "shop"
+                && stored("u").colocation?.awaitsReunion == false)
+    }
+
+    @Test func aSmallTableReturnsToItsSet() throws {
+        report(try shard("t"), try shard("u"))
+        try #require(ask(.move(try shard("u").id, to: .any)) == nil)
+        try setSize(of: "u", to: 1 << 20)
+        keepRefusing(try shard("t"), try shard("u"))
+        simulation.run(for: .seconds(20))
+        #expect(groups.count == 1, log)
+    }
+
+    @Test func aNewTableStaysWithThePartnerThatItNames() throws {
+        #expect(create("index", with: "t") == nil)
+        #expect(groups.count == 1, log)
+        #expect(try stored("index").colocation?.isDeclared == true)
+        #expect(try stored("index").colocation == stored("t").colocation)
+        #expect(create("a", with: "x") == "there is no table named x")
+        #expect(create("b", with: "u", engine: .btree)?.contains("engine") == true)
+        simulation.request(1_002, ControllerSimulationTests.create("wide", splits: ["g", "p"]))
+        simulation.run(for: .seconds(1))
+        ask(.move(try shard("wide").id, to: .group(try shard("t").group)))
+        #expect(create("c", with: "wide")?.contains("spread over several groups") == true)
+        #expect(try stored("u").colocation == nil && stored("wide").colocation == nil)
+    }
+
+    @Test func onlyUnusedAndUndeclaredColocationLapses() throws {
+        simulation.request(1_002, ControllerSimulationTests.create("v"))
+        simulation.run(for: .seconds(1))
+        try #require(ask(.colocation(.declare(["v"]))) == nil)
+        report(try shard("t"), try shard("t"))
+        report(try shard("u"), try shard("u"))
+        var records = try #require(simulation.controller?.records)
+        var rule = ColocationLapseRule()
+        func lapsed(afterDays days: UInt64) -> [TableID] {
+            records.now = simulation.now + .seconds(days * 24 * 3_600)
+            return rule.evaluate(records).compactMap {
+                if case .endColocation(let table) = $0.action { table } else { nil }
+            }
+        }
+        #expect(lapsed(afterDays: 0) == [] && lapsed(afterDays: 7) == [])
+        rule.didUse(try #require(try stored("t").colocation?.set), now: records.now)
+        #expect(try lapsed(afterDays: 8) == [stored("u").id])
+    }
+
+    @Test func largeTablesThatAnOperatorSeparatedStayApartUntilTheyAreDeclared() throws {
+        try #require(ask(.move(try shard("u").id, to: .any)) == nil)
+        try #require(ask(.configure(name: "merge.bytes", value: "1MiB")) == nil)
+        try setSize(of: "u", to: 2 << 20)
+        keepRefusing(try shard("t"), try shard("u"))
         simulation.run(for: .seconds(10))
         #expect(try groups.count == 2 && stored("u").colocation == nil, log)
         #expect(ask(.colocation(.declare(["t", "u", "t"]))) == nil)
@@ -165,7 +255,7 @@ import Testing
         simulation.run(for: .seconds(10))
         let halves = try simulation.store.durable.shards.filter { try $0.table == stored("t").id }
         try #require(Set(halves.map(\.group)).count == 2, log)
-        report(halves[0], halves[1])
+        keepRefusing(halves[0], halves[1])
         #expect(try stored("t").colocation == nil, log)
     }
 

@@ -112,6 +112,7 @@ extension FakeClusterState: ReplacementCluster, NodeDrainCluster, OwnerRecoveryC
         wallClock(now) >= at + time.count / 1_000_000
     }
     func bytes(of group: GroupID) -> UInt64 { 4_096 }
+    func bytesToCopy(of id: GroupID) -> UInt64 { 1 << 30 }
     func isLagging(_ replica: ReplicaID) -> Bool { false }
     func isGood(_ index: Int, in group: GroupStatus) -> Bool { true }
     func reasonToAbandon(of record: OperationRecord, in group: GroupStatus) -> String? { nil }

@@ -47,6 +47,17 @@ import Testing
         ControllerSimulationTests.expectConverged(simulation, "handovers")
     }
 
+    @Test func aLargeCommitDelaysAHandoverButCausesNoCopy() throws {
+        let simulation = try cluster()
+        simulation.lockedShard = ShardID(1)
+        simulation.operate(1, Self.move)
+        simulation.run(for: .seconds(20))
+        #expect(Base.steps(simulation) == [.switching])
+        simulation.lockedShard = nil
+        simulation.run(for: .seconds(1))
+        #expect(Base.steps(simulation) == [.done] && methods(simulation) == [.handover])
+    }
+
     @Test func aGroupHandsOverOneShardAtATime() throws {
         let simulation = try cluster()
         simulation.operate(1, .split(SplitRequest(table: "t", at: Bytes("f".utf8), to: nil)))

@@ -19,6 +19,7 @@ import Testing
         options.settings.groupsInitial = 4
         let simulation = ClusterSimulation(seed: 1, options)
         simulation.run(for: .seconds(4))
+        simulation.fillGroups()
         simulation.nodes[3].isDeaf = true
         return simulation
     }

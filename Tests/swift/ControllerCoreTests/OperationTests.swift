@@ -92,11 +92,12 @@ import Testing
         #expect(simulation.store.durable.operations.contains { $0.step == .done })
     }
 
-    @Test func aDiskTakesInOneReplicaAtATime() throws {
+    @Test func aDiskTakesInOneLargeReplicaAtATime() throws {
         var options = options()
         options.settings.groupsInitial = 3
         let simulation = ClusterSimulation(seed: 12, options)
         simulation.run(for: .seconds(4))
+        simulation.fillGroups()
         // Two disks for three replicas.
         for number in UInt32(1)...3 {
             simulation.operate(

@@ -151,6 +151,87 @@ import Testing
         #expect(counts == [0, 6, 0] || counts == [0, 0, 6], "\(operations(simulation))")
     }
 
+    // MARK: Speed
+
+    private func repairs(_ simulation: ClusterSimulation) -> [OperationRecord] {
+        simulation.store.durable.operations.filter(\.isRepair)
+    }
+
+    @Test func allDisksRepairADeadNodeAndTheSpareIsFilledAfterwards() throws {
+        let simulation = cluster(seed: 21, nodes: 8, spares: 2) {
+            ($0.settings.groupsInitial, $0.disks) = (16, ["/a"])
+        }
+        simulation.fillGroups()
+        let lost = placed(simulation, on: 0).count
+        simulation.crash(node: 0)
+        simulation.run(for: .seconds(15)) { !repairs(simulation).isEmpty }
+        simulation.run(for: .milliseconds(50))
+        #expect(Set(repairs(simulation).map(\.new.node)).count == lost, "\(why(simulation))")
+        simulation.run(for: .seconds(300))
+        let counts = [0, 8, 9].map { placed(simulation, on: $0).count }
+        #expect(counts.sorted() == [0, 0, lost], "\(operations(simulation))")
+    }
+
+    @Test func aBusyDiskIsNoReasonToLeaveTheZone() {
+        let simulation = cluster(seed: 22, nodes: 6, zones: ["a", "b", "c", "a", "b", "c"]) {
+            ($0.settings.groupsInitial, $0.disks) = (8, ["/a"])
+        }
+        simulation.fillGroups()
+        simulation.crash(node: 0)
+        simulation.run(for: .seconds(30))
+        #expect(placed(simulation, on: 0) == [])
+        #expect(Set(repairs(simulation).map(\.new.node)) == [simulation.nodes[3].id])
+    }
+
+    @Test func smallGroupsAreRepairedTogetherAndWithoutPauses() throws {
+        let simulation = cluster(seed: 23, nodes: 3, spares: 1) {
+            ($0.settings.groupsInitial, $0.disks) = (60, ["/a"])
+        }
+        simulation.crash(node: 0)
+        simulation.run(for: .seconds(15)) { !repairs(simulation).isEmpty }
+        let progress = try #require(
+            simulation.controller?.records.repairProgress(of: simulation.nodes[0].id))
+        #expect(progress.copying == 16 && progress.queued == 44)
+        let began = simulation.now
+        simulation.run(for: .seconds(90)) { placed(simulation, on: 0).isEmpty }
+        // The rule's interval is a second.
+        #expect(simulation.now - began < .milliseconds(500))
+    }
+
+    @Test func aTargetThatFailedOneCopyIsAvoidedForAllGroups() {
+        let simulation = cluster(seed: 24, nodes: 4, spares: 1) {
+            ($0.settings.groupsInitial, $0.settings.replacementsMax) = (8, 1)
+        }
+        simulation.faults[4].isStuck = true
+        simulation.crash(node: 0)
+        simulation.run(for: .seconds(60))
+        #expect(placed(simulation, on: 0) == [], "\(why(simulation))")
+        #expect(repairs(simulation).count { !$0.avoided.isEmpty } == 1)
+    }
+
+    @Test func aTargetThatTheGroupsCannotReachIsNotTried() throws {
+        let simulation = cluster(seed: 25, nodes: 4, spares: 1) { $0.settings.groupsInitial = 4 }
+        simulation.crash(node: 0)
+        let spare = simulation.nodes[4].id
+        for _ in 0..<15 {
+            for index in 1...3 {
+                let reporter = try #require(simulation.shells[index].connection)
+                NodeAddresses.recordUnreached(spare, by: reporter, &simulation.controller!.records)
+            }
+            simulation.run(for: .seconds(1))
+        }
+        #expect(placed(simulation, on: 0) == [], "\(why(simulation))")
+        #expect(!repairs(simulation).contains { $0.new.node == spare })
+    }
+
+    @Test(arguments: [1, 3]) func aZoneWithoutASpareIsKnownInAdvance(spares: Int) {
+        let simulation = cluster(
+            seed: 26, nodes: 3, spares: spares, zones: ["a", "b", "c", "a", "b", "c"])
+        let found = simulation.controller?.records.replicaPlanner.firstReplicaThatWouldWait(
+            count: .max, now: simulation.now)
+        #expect(found?.node == (spares == 1 ? simulation.nodes[1].id : nil))
+    }
+
     // MARK: Zones
 
     @Test func zonesStayApartWhenANodeIsReplaced() {
@@ -377,6 +458,7 @@ import Testing
     @Test(arguments: [false, true])
     func aGroupKeepsItsTurnWhenRepairCancelsItsCopy(isDeletionLate: Bool) throws {
         let simulation = cluster(seed: 6, nodes: 4) { $0.settings.groupsInitial = 24 }
+        simulation.fillGroups()
         let group = try #require(simulation.store.durable.groups.first?.group)
         let hosts = group.placements.map { index(simulation, of: $0.node) }
         let target = try #require(simulation.nodes.indices.first { !hosts.contains($0) })
@@ -397,7 +479,7 @@ import Testing
         }
         try #require(isCancelled, "\(operations(simulation))")
         simulation.nodes[target].isDeaf = false
-        // Past the next pass of repair, which then gives the disks to two other groups.
+        // Past the next two passes of repair, which each give the disks to two other groups.
         simulation.run(for: .milliseconds(1_200)) {
             postponeDeletions()
             return false
@@ -407,7 +489,7 @@ import Testing
             $0.origin == "repair" && $0.new.node == simulation.nodes[target].id
         }.map(\.group)
         try #require(repaired.count >= 6, "\(why(simulation))")
-        #expect(repaired.firstIndex(of: group.id) == (isDeletionLate ? 2 : 0), "\(repaired)")
+        #expect(repaired.firstIndex(of: group.id) == (isDeletionLate ? 4 : 0), "\(repaired)")
     }
 
     /// Both need the empty node, and the drain could start its next part before the next pass of repair.
@@ -418,8 +500,7 @@ import Testing
         let simulation = ClusterSimulation(seed: 16, options)
         simulation.crash(node: 4)
         simulation.run(for: .seconds(5))
-        simulation.request(1, ControllerSimulationTests.create("t"))
-        simulation.run(for: .seconds(2))
+        simulation.fillGroups()
         simulation.start(node: 4)
         simulation.nodes[4].isDeaf = true
         simulation.run(for: .seconds(2))

@@ -36,10 +36,22 @@ import Testing
         for (index, set) in [UInt32(1), 1, 2].enumerated() {
             fixture.tables[index].colocation = Colocation(set: set)
         }
-        #expect(links(fixture, ["a d", "a i"], ["a d", "b d"]) == [])
-        #expect(links(fixture, ["a d", "b d", "c d"]) == ["10-30"])
+        // The last link of each report renews the set.
+        #expect(links(fixture, ["a d", "a i"], ["a d", "b d"]) == ["10-11"])
+        #expect(links(fixture, ["a d", "b d", "c d"]) == ["10-30", "10-20"])
         #expect(
             links(fixture, ["a d", "b x"], ["b y", "a e"], ["a i", "b x"]) == ["10-22!", "11-22!"])
+    }
+
+    @Test func aColocatedSetIsRenewedOnceAnHour() {
+        var fixture = PlanFixture()
+        fixture.tables[0].colocation = Colocation(set: 1)
+        var reporter = LinkReporter()
+        func report(after seconds: UInt64) -> Int? {
+            reporter.observe(fixture.plan(["a d", "a i"]), in: fixture.map) { "" }
+            return reporter.takeReport(now: now + .seconds(seconds))?.count
+        }
+        #expect([0, 10, 3_599, 3_600, 3_601].map(report) == [1, nil, nil, nil, 1])
     }
 
     @Test func theFirstReportIsPromptAndTheNextWaits() {

@@ -326,6 +326,9 @@ import Testing
         let leveled = TableRequest.create(
             name: "t", partitioning: .range, engine: .lsm, replicas: nil, splitPoints: [],
             ifMissing: false, acks: .all)
+        let partnered = TableRequest.create(
+            name: "t", partitioning: .range, engine: .lsm, replicas: nil, splitPoints: [],
+            ifMissing: false, partner: "u")
         let wishes = [
             QuorumTableOptions(),
             QuorumTableOptions(writes: 1, reads: 3, conflicts: .keep, isSloppy: true),
@@ -335,7 +338,7 @@ import Testing
                 name: "t", partitioning: .hash(virtualRanges: 8), engine: .lsm, replicas: 3,
                 splitPoints: [], ifMissing: false, quorum: $0)
         }
-        for request in [create, leveled, .number] + leaderless {
+        for request in [create, leveled, partnered, .number] + leaderless {
             try roundTrip(
                 request, { $0.encode(into: &$1) },
                 { (reader) throws(DatabaseError) in try TableRequest(from: &reader) })

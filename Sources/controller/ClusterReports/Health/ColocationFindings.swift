@@ -21,7 +21,7 @@ extension ClusterViews {
                 return Finding(
                     .tablesSeparated, .warning, about: [.table(table.name)],
                     text:
-                        "transactions may fail, because a restore or swap left the shards of \(names) in different groups",
+                        "transactions may fail, because the shards of \(names) are in different groups",
                     advice: advice)
             }
             let client = table.colocation?.client ?? ""

@@ -17,14 +17,16 @@ extension ClusterViews {
                 advice: "start \(controller.settings.replicasDefault) nodes that are not spares")
         }
         let busy = Set(openOperations.map(\.record.group))
+        let queued = controller.records.groupsInRepair
         var unavailable: [GroupStatus] = []
         for group in controller.groups.elements {
             switch group.health(in: controller) {
             case .healthy: break
             case .unavailable: unavailable.append(group)
             case .underReplicated:
+                let id = group.record.id
                 if let finding = underReplication(
-                    of: group, tables: tables(group.record.id), busy: busy)
+                    of: group, tables: tables(id), busy: busy, isQueued: queued.contains(id))
                 {
                     findings.append(finding)
                 }
@@ -157,7 +159,9 @@ extension ClusterViews {
 
     /// Returns the finding for a group's missing replicas, or nil if all of them are in maintenance or reported as
     /// lagging.
-    private func underReplication(of group: GroupStatus, tables: [Subject], busy: Set<GroupID>)
+    private func underReplication(
+        of group: GroupStatus, tables: [Subject], busy: Set<GroupID>, isQueued: Bool
+    )
         -> Finding?
     {
         let id = group.record.id
@@ -208,7 +212,8 @@ extension ClusterViews {
             .underReplicated, .warning, about: [.group(id)],
             related: (inactive + behind).map(Subject.node) + tables,
             text: "group \(id) lacks a replica: " + parts.joined(separator: "; "),
-            advice: repairAdvice(for: lost, of: id, busy: busy) ?? remedy)
+            advice: repairAdvice(for: lost, of: id, busy: busy)
+                ?? (isQueued ? "its repair waits for its turn: kvctl ops list --open" : remedy))
     }
 
     /// Returns the advice for a group whose replicas are all active, but not all up to date.

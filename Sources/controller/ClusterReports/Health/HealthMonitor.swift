@@ -43,7 +43,7 @@ public struct HealthMonitor {
         findings += views.networkFindings()
         findings += detectors.findings
         findings += views.groupFindings(tables: layout.tables)
-        findings += views.repairFindings(unplaceable: spareCapacity.example(controller, now: now))
+        findings += views.repairFindings(gap: spareCapacity.example(controller, now: now))
         findings += views.operationFindings()
         findings += views.dataBackupFindings(tables: layout.tables)
         findings += views.leaderlessFindings()

@@ -56,7 +56,8 @@ extension ClusterViews {
                     + (node.replicas == 0
                         ? "no replicas"
                         : node.replicas == 1 ? "1 replica" : "\(node.replicas) replicas")
-                    + (isShutOut ? ": its certificates were revoked" : ""),
+                    + (isShutOut ? ": its certificates were revoked" : "")
+                    + (repairSummary(of: node.record.id).map { "; " + $0 } ?? ""),
                 advice: isShutOut ? readmission(of: node) : remedy(for: node),
                 since: wallClock - (now - node.lastHeard).count / 1_000_000)
         }
@@ -179,6 +180,10 @@ extension ClusterViews {
         }
         guard node.groups.contains(where: controller.records.hasLiveMajority) else {
             return "\(start); its replicas cannot be replaced while their groups have no quorum"
+        }
+        // `kvctl replace` would take the groups from repair, and copy them to one node in turn.
+        if controller.records.repairProgress(of: node.record.id) != nil {
+            return "\(start), or wait for the repair: kvctl ops list --open"
         }
         return node.groups.contains(where: controller.records.canReplace)
             ? "\(start), or: " + Shell.kvctl("replace", name)

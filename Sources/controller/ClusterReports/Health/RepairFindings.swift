@@ -6,11 +6,20 @@ import KVBase
 import ShardCore
 
 extension ClusterViews {
-    /// Returns the findings about obstacles to automatic repair. `unplaceable`, if set, names a node with a replica
-    /// that no other node could take, and gives the reason.
-    func repairFindings(unplaceable: (node: NodeID, reason: String)?) -> [Finding] {
+    /// Returns the findings about obstacles to automatic repair, including `gap`.
+    func repairFindings(gap: RepairGap?) -> [Finding] {
         var findings: [Finding] = []
-        if let (node, reason) = unplaceable {
+        switch gap {
+        case nil: break
+        case .noSuccessorInZone(let node, let group):
+            let zone = controller.nodes[node]?.record.zone ?? ""
+            findings.add(
+                .noSpareCapacity, .notice, related: [subject(node)],
+                text:
+                    "if \(nodeName(node)) failed, repair would first wait for repair.grace: no other "
+                    + "node in zone \(zone) can take over group \(group)",
+                advice: "add a spare or a node in zone \(zone)")
+        case .noSuccessor(let node, let reason):
             let excluded = controller.nodes.elements.first {
                 $0.isLive && $0.weight == 0 && $0.replicas == 0
             }
@@ -46,5 +55,15 @@ extension ClusterViews {
                     advice: "kvctl config set repair auto"))
         }
         return findings
+    }
+
+    /// Describes the running repair of the node's replicas, or returns nil if there is none.
+    func repairSummary(of node: NodeID) -> String? {
+        controller.records.repairProgress(of: node).map { progress in
+            "repair is copying \(progress.copying) of them"
+                + (progress.queued > 0 ? ", and \(progress.queued) wait for their turn" : "")
+                + ": \(quantity(progress.bytesLeft)) left"
+                + (progress.secondsLeft.map { ", about \($0) s" } ?? "")
+        }
     }
 }

@@ -93,7 +93,8 @@ extension ClusterRecords {
     /// Estimates the seconds needed to copy the new replicas of these plans. Returns nil if no replica copy has been
     /// timed.
     public func secondsToCopy(replicas plans: [Replacement]) -> UInt64? {
-        operations.rates.seconds(toCopyReplicas: plans, parallelMax: runtime[.replacementsMax])
+        operations.rates.seconds(
+            toCopyReplicas: plans, parallelMax: UInt64(runtime.plannedCopiesMax))
     }
 
     /// Estimates the seconds needed to restore, verify and back up a table of this size. Returns nil if no restore or

@@ -28,7 +28,7 @@ public struct ColocatedSets: Sendable {
         highestSet = max(highestSet, set)
     }
 
-    /// Whether a restore or swap has separated the table's set, which must then be moved back into one group.
+    /// Whether all shards of the table's set must be moved into one group, wherever they were created.
     public func isDisplaced(_ id: TableID) -> Bool {
         members(with: id).contains { $0.colocation?.isDisplaced == true }
     }
@@ -46,6 +46,9 @@ public struct ColocatedSets: Sendable {
     func awaitsReunion(_ id: TableID) -> Bool {
         set(of: id).map { number in separated.contains { set(of: $0) == number } } ?? false
     }
+
+    /// The tables that are colocated only because of their transactions, in order of ID.
+    var inferred: [Table] { tables.elements.filter { $0.colocation?.isDeclared == false } }
 
     /// One table of each set whose shards must be moved back together.
     public var awaitingReunion: [Table] {

@@ -17,14 +17,14 @@ enum ColocationChanges {
     /// and would otherwise displace other entries.
     private static let decisionsPerReportMax = 4
 
-    /// Colocates the tables of each link, which is a pair of shards that a router saw in one transaction. If a rule had
-    /// put the shards into different groups, `ReunionRule` moves them back; shards that were separated otherwise are
-    /// ignored, unless their tables are declared colocated.
+    /// Colocates the tables of each link, which is a pair of shards that a router saw in one transaction. If they are in
+    /// different groups, `ReunionRule` brings them together, provided that `Separation` allows it.
     static func observe(
         _ links: [TransactionLink], _ cluster: inout ClusterRecords, _ outbox: inout Outbox
     ) {
         var changed = SortedRecords<TableID, Table>()
         var decisions = 0
+        var separation = Separation()
         for link in links {
             guard let first = cluster.shards[link.first], let second = cluster.shards[link.second]
             else { continue }
@@ -34,16 +34,15 @@ enum ColocationChanges {
                     && !cluster.tables.wasReleased($0.id, within: reportDelayMax, now: cluster.now)
             }
             guard joined.count == ids.count else { continue }
-            let isSeparated = first.group != second.group
-            // Data that an operator or its creation put into different groups stays there. One stray transaction must
-            // not gather a large table in one group.
-            guard
-                !isSeparated || cluster.home(of: first) == cluster.home(of: second)
-                    || isDeclaredTogether(first.table, second.table, cluster)
-            else { continue }
+            for case let set? in joined.map(\.colocation?.set) {
+                cluster.rules.colocationLapse.didUse(set, now: cluster.now)
+            }
+            let remedy = separation.remedy(for: first, second, &cluster)
+            guard remedy != .leaveApart else { continue }
             let records = cluster.tables.colocated.joining(joined, client: link.client) {
                 colocation in
-                guard isSeparated, !colocation.awaitsReunion else { return }
+                if remedy == .gather { colocation.isDisplaced = true }
+                guard remedy != .notNeeded, !colocation.awaitsReunion else { return }
                 (colocation.awaitsReunion, colocation.client) = (true, link.client)
             }
             for table in records {
@@ -54,8 +53,8 @@ enum ColocationChanges {
             decisions += 1
             outbox.decide(
                 "\(Table.list(joined)) will stay in one group: client \(link.client) sent a transaction"
-                    + (link.isRefused && isSeparated
-                        ? " that failed because a rule had separated its keys"
+                    + (link.isRefused && remedy != .notNeeded
+                        ? " that failed because its keys are in different groups"
                         : " over several records"),
                 event: .plain(.ruleNotice), table: joined[0].name, in: cluster)
         }
@@ -117,6 +116,55 @@ enum ColocationChanges {
         storeColocation(of: records, then: .nothing, &outbox)
     }
 
+    /// Releases a table whose colocation was inferred from transactions that have stopped.
+    static func lapse(_ id: TableID, _ cluster: inout ClusterRecords, _ outbox: inout Outbox) {
+        guard var table = cluster.tables[id], obstacle(toColocating: table, cluster) == nil else {
+            return
+        }
+        table.colocation = nil
+        keepColocation(of: table, &cluster, &outbox)
+        outbox.decide(
+            "table \(table.name) is no longer colocated, because its transactions have stopped",
+            event: .plain(.ruleNotice), table: table.name, in: cluster)
+        storeColocation(of: [table], then: .nothing, &outbox)
+    }
+
+    /// Declares the new table `table` colocated with the table `name`, and returns the group for its shards. Throws if
+    /// the two cannot share a group.
+    static func admit(
+        _ table: inout Table, beside name: String, _ cluster: inout ClusterRecords,
+        _ outbox: inout Outbox
+    ) throws(DatabaseError) -> GroupID {
+        // The error of `activeTable(named:)` lists tables that the client may not know of.
+        guard let partner = cluster.tables.id(named: name).flatMap({ cluster.tables[$0] }) else {
+            throw DatabaseError(.refused, "there is no table named \(name)")
+        }
+        if let obstacle = obstacle(toColocating: partner, cluster) { throw obstacle }
+        guard GroupKind(table) == GroupKind(partner) else {
+            throw DatabaseError(
+                .refused,
+                "a table that stays with \(name) must be a Raft table with its engine and replicas: "
+                    + "ENGINE \(partner.engine) REPLICAS \(partner.replicas)")
+        }
+        if let running = cluster.operations.working(on: partner.id) {
+            throw cluster.isWorkedOn("table \(name)", running)
+        }
+        guard let group = cluster.shards.onlyGroup(of: [partner.id]) else {
+            throw DatabaseError(
+                .refused,
+                "table \(name) is spread over several groups; gather it first: "
+                    + Shell.kvctl("table colocate", name))
+        }
+        let records = cluster.tables.colocated.joining([partner], client: "") {
+            $0.isDeclared = true
+        }
+        for record in records { keepColocation(of: record, &cluster, &outbox) }
+        if !records.isEmpty { storeColocation(of: records, then: .nothing, &outbox) }
+        table.colocation = cluster.tables.colocated.set(of: partner.id).map(Colocation.init(set:))
+        table.colocation?.isDeclared = true
+        return group
+    }
+
     /// Whether a running table swap includes table `id` or a table colocated with it. A swap stores copies of the table
     /// records that it made at its start, so the records must not change meanwhile.
     private static func isSwapping(setOf id: TableID, _ cluster: ClusterRecords) -> Bool {
@@ -145,17 +193,6 @@ enum ColocationChanges {
         var transaction = MetadataTransaction()
         for table in records { transaction.put(table) }
         outbox.store(transaction, then: continuation)
-    }
-
-    private static func isDeclaredTogether(
-        _ first: TableID, _ second: TableID, _ cluster: ClusterRecords
-    ) -> Bool {
-        guard let one = cluster.tables[first]?.colocation,
-            let other = cluster.tables[second]?.colocation
-        else {
-            return false
-        }
-        return one.isDeclared && other.isDeclared && one.set == other.set
     }
 
     private static func colocatableTables(named names: [String], _ cluster: ClusterRecords)

@@ -9,6 +9,7 @@ struct ReunionRule: Rule {
 
     /// The table whose colocated set was examined last. The next evaluation continues after it.
     private var cursor = TableID.none
+    var refusals = RefusalStreaks()
 
     mutating func evaluate(_ cluster: any ClusterView) -> [Proposal] {
         if let cancellation = cancellation(in: cluster) { return [cancellation] }

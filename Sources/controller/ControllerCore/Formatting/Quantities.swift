@@ -1,7 +1,7 @@
 // Numbers as people read them.
 
 /// Formats a size as kvctl does, such as `512.0 MiB`.
-func quantity(_ bytes: UInt64) -> String {
+public func quantity(_ bytes: UInt64) -> String {
     guard bytes >= 1 << 10 else { return "\(bytes) B" }
     let exponent = min(5, (bytes.bitWidth - 1 - bytes.leadingZeroBitCount) / 10)
     let unit: UInt64 = 1 << (10 * exponent)

@@ -60,12 +60,10 @@ struct LivenessMonitor: Sendable {
         return node
     }
 
-    /// Records that the node on this connection is shutting down cleanly. The shutdown does not count as a failure, and
-    /// repair waits for the node to return.
-    func recordShutdown(
-        on connection: ConnectionID, _ cluster: inout ClusterRecords, _ outbox: inout Outbox
-    ) {
-        guard outbox.isActive, let id = cluster.nodes.id(on: connection) else { return }
+    /// Records that the node is shutting down cleanly. The shutdown does not count as a failure, and repair waits for
+    /// the node to return.
+    func recordShutdown(of id: NodeID, _ cluster: inout ClusterRecords, _ outbox: inout Outbox) {
+        guard outbox.isActive else { return }
         GrayFailureDetector.excuse([id], &cluster)
         let time = cluster.timerReading
         if let change = cluster.cleanStops.start(id, at: time) { outbox.store(change) }

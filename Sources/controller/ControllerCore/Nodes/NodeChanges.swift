@@ -67,9 +67,9 @@ enum NodeChanges {
     ) throws(DatabaseError) {
         let node = try cluster.find(node: name)
         let id = node.record.id
-        let repair = SpareReturn.repair(of: id, in: cluster.operations)
+        let repairs = SpareReturn.repairs(of: id, in: cluster.operations)
         // A script that returns a repaired node to the pool must not fail because the controller was faster.
-        guard node.record.isSpare != isSpare || (isSpare && repair != nil) else {
+        guard node.record.isSpare != isSpare || (isSpare && !repairs.isEmpty) else {
             throw DatabaseError(
                 .refused, isSpare ? "\(name) is a spare already" : "\(name) is not a spare")
         }
@@ -78,7 +78,7 @@ enum NodeChanges {
             try cluster.checkUnoccupied(node)
         }
         var transaction = MetadataTransaction()
-        if var repair {
+        for var repair in repairs {
             // The operator's choice is final: no controller returns the node to the pool for this repair again.
             repair.wasSpare = false
             transaction.put(StoreKey.operation(repair.id)) { repair.encode(into: &$0) }

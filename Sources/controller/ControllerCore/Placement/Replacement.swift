@@ -23,7 +23,9 @@ public struct Replacement: Sendable {
 extension ClusterRecords {
     /// Returns all nodes as placement candidates, counting the copies in progress to them.
     func placer(now: Instant) -> ReplicaPlacer {
-        // Both for look-up only.
+        // All for look-up only.
+        let failed = nodesWithFailedCopies(now: now)
+        let broken = Dictionary(grouping: brokenLinks(now: now), by: \.to.id)
         let lagging = Dictionary(grouping: lagging, by: \.node)
         let retired = Dictionary(grouping: pendingDeletions.retired.elements, by: \.node)
         let sites = nodes.elements.map { node in
@@ -39,6 +41,8 @@ extension ClusterRecords {
                 isLastResort: objection != nil && node.firmObjection(now: now) == nil,
                 isSlow: node.isSlow || lag != nil,
                 isReplacementDue: node.probation.isReplacementDue,
+                hasFailedCopy: failed.contains(id),
+                unreachedBy: broken[id]?.compactMap { nodes.id(on: $0.from) } ?? [],
                 former: retired[id]?.map(\.group) ?? [],
                 disks: (0..<Int(node.record.diskCount)).map { index in
                     guard index < node.disks.count else { return ReplicaPlacer.Disk() }
@@ -75,5 +79,18 @@ extension ClusterRecords {
             }
         }
         return placer
+    }
+
+    /// Returns the targets that replacements have given up on, while those run and for `rebalance.quiet` afterwards.
+    private func nodesWithFailedCopies(now: Instant) -> Set<NodeID> {
+        let quiet = runtime.time(.rebalanceQuiet)
+        var failed: Set<NodeID> = []
+        for status in operations.elements where !status.record.avoided.isEmpty {
+            if status.record.isFinished, isPast(status.record.changedAt, by: quiet, now: now) {
+                continue
+            }
+            failed.formUnion(status.record.avoided)
+        }
+        return failed
     }
 }

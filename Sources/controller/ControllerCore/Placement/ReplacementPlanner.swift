@@ -80,6 +80,27 @@ public struct ReplacementPlanner {
         return nil
     }
 
+    /// Returns the first replica whose repair would wait for `repair.grace`, because its best successor would give one
+    /// zone a majority of its group. It checks the first `count` groups.
+    public func firstReplicaThatWouldWait(count: Int, now: Instant) -> (
+        node: NodeID, group: GroupID
+    )? {
+        guard cluster.repairGrace > .zero, Set(cluster.nodes.elements.map(\.record.zone)).count > 2
+        else { return nil }
+        let (placer, domains) = (cluster.placer(now: now), FailureDomains(cluster.nodes))
+        for group in cluster.groups.elements.prefix(count) {
+            for old in group.record.placements where cluster.nodes[old.node]?.isLive == true {
+                if case .success(let plan) = choose(
+                    group.record.id, replacing: old, .standIn, in: placer),
+                    domains.createsZoneMajority(plan, in: cluster.groups)
+                {
+                    return (old.node, group.record.id)
+                }
+            }
+        }
+        return nil
+    }
+
     /// Counts the replicas that no other node could take over, in the `count` groups after `last`.
     /// Also returns the group to resume after, or `.none` at the end. Scans all nodes per group.
     public func unplaceableReplicas(

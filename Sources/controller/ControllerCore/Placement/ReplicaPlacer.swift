@@ -68,6 +68,10 @@ struct ReplicaPlacer: Sendable {
         var isSlow = false
         /// Whether the node keeps failing, so that repair would move a new replica away again.
         var isReplacementDue = false
+        /// Whether a copy to the node has just failed. It is then a last resort, for all groups.
+        var hasFailedCopy = false
+        /// The nodes that keep failing to reach this one. It ranks like a slow node for their groups.
+        var unreachedBy: [NodeID] = []
         /// The groups whose former replica on this node is not deleted yet.
         var former: [GroupID] = []
         var disks: [Disk]
@@ -77,6 +81,11 @@ struct ReplicaPlacer: Sendable {
 
         var replicas: Int { disks.reduce(0) { $0 + $1.replicas } }
         var location: Location { Location(zone: zone, host: host) }
+
+        /// Whether a copy from the nodes `sources` may never finish.
+        func isDoubtful(for sources: [NodeID]) -> Bool {
+            isSlow || unreachedBy.contains(where: sources.contains)
+        }
     }
 
     /// The constraints for placing one replica.
@@ -227,10 +236,12 @@ struct ReplicaPlacer: Sendable {
             case .success(let index):
                 let disk = site.disks[index]
                 let rank = Rank(
-                    isReplacementDue: site.isReplacementDue, isSlow: site.isSlow,
+                    isReplacementDue: site.isReplacementDue,
+                    isSlow: site.isDoubtful(for: wish.beside),
                     isTight: !hasSpace(disk, for: wish.bytes, .beyondReserve),
                     neighbours: site.location.overlap(with: others),
-                    isLastResort: site.isLastResort, preference: preference(for: site, wish))
+                    isLastResort: site.isLastResort || site.hasFailedCopy,
+                    preference: preference(for: site, wish))
                 let fill = site.replicas * 1_000 / max(1, Int(site.weight))
                 let placement = Placement(replica: .none, node: id, disk: UInt8(index))
                 best.add((fill, disk.totalBytes, placement), rank: rank, fullness: disk.fullness)
@@ -293,6 +304,32 @@ struct ReplicaPlacer: Sendable {
         var placer = self
         for site in sites.elements where site.isSlow || site.isReplacementDue {
             placer.sites.update(site.node) { $0.isLastResort = false }
+        }
+        return placer
+    }
+
+    /// Returns a placer for a copy that need not wait for the target of `plan`. It has only the disks that can start the
+    /// copy now, on nodes that are as good a place for the replica, and no further spare. `members` are the nodes of
+    /// the group's other replicas.
+    func withIdleDisks(
+        insteadOf plan: Replacement, beside members: [NodeID], isIdle: (Placement) -> Bool
+    )
+        -> ReplicaPlacer
+    {
+        let others = members.compactMap { sites[$0]?.location }
+        let overlapMax = sites[plan.node]?.location.overlap(with: others) ?? 0
+        var placer = self
+        for site in sites.elements {
+            let isAsGood =
+                site.node == plan.node
+                || site.objection == nil && !site.isSpare && !site.hasFailedCopy
+                    && !site.isDoubtful(for: members)
+                    && site.location.overlap(with: others) <= overlapMax
+            let idle = site.disks.indices.filter { index in
+                let disk = Placement(replica: .none, node: site.node, disk: UInt8(index))
+                return isAsGood && !site.disks[index].isSlow && isIdle(disk)
+            }
+            placer.restrict(site.node, toDisks: idle)
         }
         return placer
     }

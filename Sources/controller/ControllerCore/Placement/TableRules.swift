@@ -10,7 +10,7 @@ enum TableRules {
     ) -> DatabaseError? {
         guard
             case .create(
-                let name, let partitioning, _, let replicas, let splits, _, let acks, let quorum) =
+                let name, let partitioning, _, let replicas, let splits, _, let acks, let quorum, _) =
                 request
         else { return nil }
         if quorum != nil {

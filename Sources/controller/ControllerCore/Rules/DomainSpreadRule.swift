@@ -20,7 +20,7 @@ struct DomainSpreadRule: Rule {
             var search = SpreadSearch(cluster)
         else { return [] }
         let running = cluster.runningReplacements
-        var slots = Int(cluster.runtime[.replacementsMax]) - Repair.slotsUsed(by: running)
+        var slots = cluster.runtime.plannedCopiesMax - Repair.slotsUsed(by: running)
         var receiving = running.map(\.new)
         var searches = Self.searchesMax
         var proposals: [Proposal] = []

@@ -15,6 +15,8 @@ struct Proposal: Sendable {
         case cancel(OperationID)
         /// Records that this table and the tables colocated with it are all in one group again.
         case endReunion(TableID)
+        /// Releases a table whose transactions have stopped from its colocated set.
+        case endColocation(TableID)
         case hintReplicas(GroupID, HintedHandoffRule.Change)
         case dissolve(GroupID)
         /// Puts an empty node into the spare pool.

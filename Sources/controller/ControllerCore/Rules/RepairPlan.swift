@@ -44,7 +44,10 @@ struct RepairPlan: Sendable {
         for status in operations where !status.isProposed && status.record.work == nil {
             working[status.record.group] = status
         }
-        var taken = open.map(\.new)
+        var copies = DiskCopies(open, bytes: cluster.bytesToCopy(of:))
+        // These copies, and those that wait for them.
+        var queues = copies
+        var load = RepairLoad(open, in: cluster)
         // The spare chosen for each lost node in this pass.
         var heirs: [NodeID: NodeID] = [:]
         // A group takes one change at a time.
@@ -80,7 +83,9 @@ struct RepairPlan: Sendable {
             let running = working[id]
             if damage.need == .lost, mode == .auto { claims.append((id, damage.old.node)) }
             if let running, !cluster.yields(running, to: damage) { continue }
-            guard freeSlots > 0, searches > 0, !seen.contains(id) else { continue }
+            guard freeSlots > 0, searches > 0, !seen.contains(id),
+                load.hasSources(for: id, in: cluster)
+            else { continue }
             searches -= 1
             seen.append(id)
             let report = group.placementIndex(replica: damage.old.replica).flatMap {
@@ -115,7 +120,7 @@ struct RepairPlan: Sendable {
                 }
                 if !isFreeSoon { claims.removeAll { $0.group == id } }
                 acts.append(.refuse(damage, error.message))
-            case .success(let plan):
+            case .success(var plan):
                 if damage.graceLeft != nil,
                     domains.createsZoneMajority(plan, in: cluster.groups)
                 {
@@ -124,7 +129,29 @@ struct RepairPlan: Sendable {
                     acts.append(.postpone(id))
                     continue
                 }
-                let isTaken = taken.contains(where: plan.new.sharesDisk)
+                let (bytes, weight) = (plan.bytes, RepairLoad.weight(of: id, in: cluster))
+                func isIdle(_ disk: Placement) -> Bool {
+                    copies.admits(bytes, to: disk) && load.hasRoom(for: weight, on: disk.node)
+                }
+                // Redundancy comes first. Rebalancing fills the spare afterwards, unless it is about as fast.
+                let isStandIn =
+                    plan.node == heirs[damage.old.node] || cluster.replicaPlanner.isStandIn(plan)
+                if running == nil, !isIdle(plan.new),
+                    !(isStandIn && queues.isSmall(with: plan.bytes, at: plan.new))
+                {
+                    let members = group.record.placements.filter { $0 != damage.old }.map(\.node)
+                    let idle = candidates.withIdleDisks(
+                        insteadOf: plan, beside: members, isIdle: isIdle)
+                    if case .success(let other) = search(among: idle), other.node != damage.old.node
+                    {
+                        (plan.node, plan.disk, plan.isSpare) = (
+                            other.node, other.disk, other.isSpare
+                        )
+                        plan.freeBytes = other.freeBytes
+                    }
+                }
+                queues.add(plan.bytes, to: plan.new)
+                let isTaken = !isIdle(plan.new)
                 if damage.need == .lost, mode == .auto, isTaken || running != nil {
                     awaitedDisks.append(plan.new)
                 }
@@ -132,7 +159,11 @@ struct RepairPlan: Sendable {
                 guard !isTaken || running?.record.new.node == plan.node || mode == .propose
                 else { continue }
                 freeSlots -= 1
-                taken.append(plan.new)
+                // A proposal occupies no disk.
+                if mode == .auto {
+                    copies.add(plan.bytes, to: plan.new)
+                    load.add(id, to: plan.node, in: cluster)
+                }
                 if plan.isSpare { heirs[damage.old.node] = plan.node }
                 if let running {
                     acts.append(.rollBack(running.record, reason: damage.reason))

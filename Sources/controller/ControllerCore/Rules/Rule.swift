@@ -32,4 +32,10 @@ enum RuleEvent: Sendable {
     case groupDissolved(GroupID)
     /// A node has deleted a retired replica of the group, so it can receive a new replica of that group.
     case replicaDeleted(GroupID)
+
+    /// Whether a new replica is complete, so that its disk can receive the next one.
+    var completesReplica: Bool {
+        guard case .operationEnded(let record) = self else { return false }
+        return record.kind.bringsReplica && record.step == .done
+    }
 }

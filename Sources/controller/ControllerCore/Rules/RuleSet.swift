@@ -12,6 +12,7 @@ struct RuleSet: Sendable {
     var domainSpread = DomainSpreadRule()
     var hintReplicas = HintedHandoffRule()
     var reunion = ReunionRule()
+    var colocationLapse = ColocationLapseRule()
 
     // Load.
     var balancing = BalanceRule()
@@ -30,10 +31,11 @@ struct RuleSet: Sendable {
         RuleSlot(\.evacuation, onlyIf: { $0.pulses.elements.contains(where: \.isUnfitLeader) }),
         RuleSlot(\.lag),
         RuleSlot(\.verification),
-        RuleSlot(\.repair),
+        RuleSlot(\.repair, wokenBy: { $0.completesReplica }),
         RuleSlot(\.domainSpread),
         RuleSlot(\.hintReplicas),
         RuleSlot(\.reunion),
+        RuleSlot(\.colocationLapse),
 
         // Load.
         RuleSlot(\.balancing),
@@ -64,7 +66,10 @@ struct RuleSet: Sendable {
     func isAnyDue(now: Instant) -> Bool { dueAt.contains { now >= $0 } }
 
     mutating func observe(_ event: RuleEvent, now: Instant) {
-        for slot in Self.order { slot.observe(&self, event, now) }
+        for (index, slot) in Self.order.enumerated() {
+            slot.observe(&self, event, now)
+            if slot.isWoken(event) { dueAt[index] = now }
+        }
     }
 
     /// Asks every rule whether a proposed operation, which waits for `kvctl ops apply`, should be withdrawn. Returns
@@ -85,6 +90,8 @@ struct RuleSlot: Sendable {
     let evaluate: @Sendable (inout RuleSet, inout any ClusterView) -> [Proposal]
     /// Whether the rule may have work. This cheap test avoids copying the cluster state for a rule that runs often.
     fileprivate let hasWork: @Sendable (Nodes) -> Bool
+    /// Whether the event makes the rule due before its interval has passed.
+    fileprivate let isWoken: @Sendable (RuleEvent) -> Bool
     /// Returns the rule without changing the set. It takes `inout` because a key path on an
     /// immutable set copies all rules.
     fileprivate let read: @Sendable (inout RuleSet) -> any Rule
@@ -92,9 +99,10 @@ struct RuleSlot: Sendable {
 
     init<Kind: Rule>(
         _ path: any WritableKeyPath<RuleSet, Kind> & Sendable,
-        onlyIf hasWork: @escaping @Sendable (Nodes) -> Bool = { _ in true }
+        onlyIf hasWork: @escaping @Sendable (Nodes) -> Bool = { _ in true },
+        wokenBy isWoken: @escaping @Sendable (RuleEvent) -> Bool = { _ in false }
     ) {
-        self.hasWork = hasWork
+        (self.hasWork, self.isWoken) = (hasWork, isWoken)
         evaluate = { rules, cluster in
             let proposals = rules[keyPath: path].evaluate(cluster)
             cluster.rules[keyPath: path] = Self.copy(&rules[keyPath: path])

@@ -5,18 +5,21 @@ import KVBase
 import ShardCore
 
 enum SpareReturn {
-    /// Returns the finished repair that moved the node's last replica to a spare. Returns nil if there is none, or if
-    /// an operator has drained or replaced the node.
-    static func repair(of node: NodeID, in operations: Operations) -> OperationRecord? {
-        var last: OperationRecord?
-        for status in operations.elements where status.record.old.node == node {
-            if status.empties(node) { return nil }
-            if status.record.kind == .replaceReplica, status.record.step == .done {
-                last = status.record
+    /// Returns the finished repairs that moved one of the node's replicas to a spare, since the node last received one.
+    /// Returns none if an operator has drained or replaced the node.
+    static func repairs(of node: NodeID, in operations: Operations) -> [OperationRecord] {
+        var repairs: [OperationRecord] = []
+        for status in operations.elements {
+            let record = status.record
+            if status.empties(node) { return [] }
+            guard record.kind == .replaceReplica, record.step == .done else { continue }
+            if record.new.node == node || record.old.node == node && record.rule != .repair {
+                repairs = []
+            } else if record.old.node == node, record.wasSpare {
+                repairs.append(record)
             }
         }
-        guard let last, last.rule == .repair, last.wasSpare else { return nil }
-        return last
+        return repairs
     }
 
     /// Proposes turning one recovered node, which repair has emptied, into a spare, or returns nil if none qualifies.
@@ -28,7 +31,7 @@ enum SpareReturn {
         for node in cluster.nodes.elements where node.groups.isEmpty && node.isEligible {
             let id = node.record.id
             guard node.failedSince == nil, node.isSettled(for: quiet, now: cluster.now),
-                let record = repair(of: id, in: cluster.operations),
+                let record = repairs(of: id, in: cluster.operations).last,
                 cluster.nodes[record.new.node]?.record.isSpare == false,
                 // This also counts hint stores and replicas that are on their way.
                 cluster.placer(now: cluster.now).sites[id]?.replicas == 0,

@@ -42,9 +42,9 @@ public struct ControllerSettings: Hashable, Sendable {
     public var repairAfter = Nanoseconds.seconds(5)
     /// How long repair waits for a node that is expected back: enough for a server to reboot.
     public var repairGrace: Nanoseconds = .seconds(300)
-    /// The most replacements that repair runs at a time.
-    public var replacementsMax = 4
-    /// The most groups per second for which repair searches a target node. Each search scans the shards.
+    /// The most replica copies in the cluster at a time. `DiskCopies` limits them first, except in large clusters.
+    public var replacementsMax = 64
+    /// The most groups for which one pass of repair searches a target node. Each search scans the shards.
     public var repairSearchesMax = 16
     /// How long a new replica may receive no data before the controller abandons it.
     public var stallTimeout: Nanoseconds = .seconds(30)

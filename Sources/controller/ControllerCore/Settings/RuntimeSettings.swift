@@ -298,7 +298,8 @@ public enum RuntimeSetting: Int, CaseIterable, Sendable {
             "repair pauses when more than this percentage of nodes, zones or disks is lost or "
                 + "degraded; above half of it, repair replaces one replica at a time"
         case .replacementsMax:
-            "maximum number of concurrent replica copies, one per disk; others are queued"
+            "maximum number of concurrent replica copies in the cluster; each disk receives one large "
+                + "copy at a time, and only repair runs more than 4"
         case .replicasMin:
             "minimum number of replicas for a new group when there are too few nodes for its "
                 + "table's replication factor; repair adds the others"

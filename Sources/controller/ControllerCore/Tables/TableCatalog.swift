@@ -38,7 +38,7 @@ enum TableCatalog {
         guard
             case .create(
                 let name, let partitioning, let engine, let replicas, let splits, let ifMissing,
-                let acks, let quorum) = request
+                let acks, let quorum, let partner) = request
         else { return }
         if let objection = TableRules.objection(
             to: request, splitBytesMax: cluster.settings.splitBytesMax,
@@ -60,17 +60,25 @@ enum TableCatalog {
                 "a cluster can hold at most \(cluster.settings.tablesMax) tables; drop one first",
                 &outbox)
         }
-        let count = Int(replicas ?? UInt8(cluster.settings.replicasDefault))
+        let inherited = partner.flatMap(cluster.tables.id(named:)).flatMap {
+            cluster.tables[$0]?.replicas
+        }
+        let count = Int(replicas ?? inherited ?? UInt8(cluster.settings.replicasDefault))
         var table = Table(
             id: .none, name: name, partitioning: partitioning, engine: engine,
             replicas: UInt8(count), state: .creating, acks: acks)
+        var home: GroupID?
         do throws(DatabaseError) {
             table.quorum = try quorum?.policy(copies: count)
+            if let partner {
+                home = try ColocationChanges.admit(&table, beside: partner, &cluster, &outbox)
+            }
         } catch {
             return outbox.respond(waiter.request, error)
         }
         var newGroups: [GroupRecord] = []
-        var eligible = ShardAllocator.eligibleGroups(of: GroupKind(table), cluster)
+        var eligible =
+            home.map { [$0] } ?? ShardAllocator.eligibleGroups(of: GroupKind(table), cluster)
         if eligible.isEmpty {
             let isStarting = cluster.now - cluster.activeSince < cluster.settings.takeOverGrace * 2
             if isStarting, GroupBuilder.awaitsNodes(cluster),

@@ -66,7 +66,7 @@ final class AuditLog {
         switch request {
         case .create(
             let name, let partitioning, let engine, let replicas, let splits, let isLax, let acks,
-            let quorum):
+            let quorum, let partner):
             verb = "table.create"
             var create = API.CreateTable(name: name)
             if case .hash(let ranges, _) = partitioning {
@@ -86,7 +86,9 @@ final class AuditLog {
                 create.sloppy = quorum.isSloppy
                 create.weak = quorum.isWeak
             }
-            arguments = create.auditedArguments
+            var audited = create.auditedArguments
+            audited["with"] = partner.map(JSONValue.string)
+            arguments = audited
         case .drop(let name): (verb, arguments) = ("table.drop", ["name": .string(name)])
         case .grow(let name): (verb, arguments) = ("table.grow", ["name": .string(name)])
         case .flush(let database):

@@ -68,6 +68,9 @@ final class ControllerSession: RPCConnectionDelegate {
         delegate.didClose(self, reason: reason)
     }
 
+    /// The name of the node on this connection, whether or not it is registered. Nil for other peers.
+    var nodeName: String? { daemonName.flatMap { $0.kind == .node ? $0.name : nil } }
+
     /// The name of the node or router on this connection, or nil for other peers.
     var daemonName: DaemonName? {
         guard let peer = connection.peer else { return nil }

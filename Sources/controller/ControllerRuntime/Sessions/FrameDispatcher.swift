@@ -24,6 +24,7 @@ final class FrameDispatcher: ControllerSessionDelegate {
     private let splitChecks: SplitChecks
     private let witness: ControllerWitness
     private let keyReads: KeyReads?
+    private var stops = StopNotices()
 
     init(
         core: CoreDriver, sessions: SessionTable, metadataRaft: MetadataRaftNode?, maps: MapFeed,
@@ -54,6 +55,7 @@ final class FrameDispatcher: ControllerSessionDelegate {
     }
 
     func didOpen(_ session: ControllerSession) {
+        if let node = session.nodeName { stops.forget(node) }
         witness.sendStatement(to: session)
         if core.address.learn(from: session.connection) {
             // The nodes on this machine are reached at the same host.
@@ -75,7 +77,10 @@ final class FrameDispatcher: ControllerSessionDelegate {
     }
 
     func didClose(_ session: ControllerSession, reason: DatabaseError?) {
-        if reason == .nodeShutdown { core.step(.nodeStops(session.id)) }
+        if reason == .nodeShutdown {
+            core.step(.nodeStops(session.id))
+            if let node = session.nodeName { stops.record(node, now: core.loop.now) }
+        }
         sessions.remove(session)
         keyReads?.end(session.id)
         quotas.remove(session.id)
@@ -83,6 +88,11 @@ final class FrameDispatcher: ControllerSessionDelegate {
         if session.isStopping, let router = sessions.router(on: session) {
             core.step(.routers(.stopped(RouterIdentity(router))))
         }
+    }
+
+    /// Tells a core that has just become active of the clean stops that its predecessor may not have stored.
+    func repeatStops() {
+        for node in stops.stoppedNodes(now: core.loop.now) { core.step(.nodeStopped(node)) }
     }
 
     func receive(

@@ -48,12 +48,3 @@ extension LogCommand {
         }
     }
 }
-
-extension DatabaseError {
-    /// Returns the retryable error for a request or command on a shard that a large commit has locked.
-    public static func locked(_ shard: ShardID) -> DatabaseError {
-        DatabaseError(
-            .unavailable,
-            "shard \(shard) is storing the changes of a large script or transaction; try again")
-    }
-}

@@ -2,7 +2,7 @@ import KVBase
 
 /// Holds the responses to reads until a majority has confirmed that their replica led after they arrived.
 ///
-/// The reads that a group admits in one turn share one numbered *confirmation*. A value is read at once, or in order
+/// The reads that a group admits for one round share one numbered *confirmation*. A value is read at once, or in order
 /// with the writes of its key, so the order of requests does not depend on when the confirmation comes. A response may
 /// also be ready only after its confirmation has ended.
 public struct UnconfirmedResponses: Sendable {

@@ -65,7 +65,7 @@ final class ControllerRequests {
 
     private func permits(_ request: TableRequest, _ wanted: TablePermissions) -> Bool {
         switch request {
-        case .create(let name, _, _, _, _, _, _, _), .drop(let name), .grow(let name):
+        case .create(let name, _, _, _, _, _, _, _, _), .drop(let name), .grow(let name):
             Bytes(name.utf8).withUnsafeBytes { connection.denial(of: wanted, on: $0) == nil }
         case .flush(let database): connection.hasEverywhere(wanted, in: database)
         case .confirmMap, .number: connection.hasEverywhere(wanted)

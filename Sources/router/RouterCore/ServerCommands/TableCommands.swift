@@ -14,7 +14,7 @@ extension CommandTable {
             syntax:
                 "table [PARTITION RANGE|HASH] [ENGINE LSM|BTREE] [REPLICAS n] [VRANGES n] "
                 + "[ACKS LEADER|MAJORITY|ALL] [CONSISTENCY LEADER|QUORUM] [WRITE w] [READ r] "
-                + "[CONFLICTS LAST|KEEP] [SLOPPY] [WEAK] [SPLIT key [key ...]] [IFMISSING]",
+                + "[CONFLICTS LAST|KEEP] [SLOPPY] [WEAK] [WITH table] [SPLIT key [key ...]] [IFMISSING]",
             summary: "create a table", traits: CommandTraits(operationClass: .table)
         ) { $0.tableCommands.create($1) },
         .init(
@@ -82,6 +82,7 @@ final class TableCommands {
         var acks = WriteAcks.majority
         var hasAcks = false
         var splits: [Bytes] = []
+        var partner: String?
         var ifMissing = false
         var position = 2
         func refuse(_ message: String) { pipeline.reply(DatabaseError(.invalidRequest, message)) }
@@ -126,6 +127,17 @@ final class TableCommands {
                 }
                 acks = given
                 hasAcks = true
+            } else if command.argument(position, is: "WITH") {
+                if let denial = connection.denial(of: .write, on: command[value]) {
+                    return pipeline.refuse(denial)
+                }
+                guard Limits.isValidTableName(command[value]),
+                    !ClusterMap.isOfSystem(command[value])
+                else { return pipeline.reply(Self.noSuchTable) }
+                guard router.formatVersion >= .colocationUse else {
+                    return refuse("WITH needs a finalized upgrade: kvctl upgrade finalize")
+                }
+                partner = command.text(value)
             } else if command.argument(position, is: "VRANGES") {
                 let bounds = Partitioning.virtualRangeBounds
                 guard let count = command.integer(value).flatMap({ UInt16(exactly: $0) }),
@@ -160,6 +172,9 @@ final class TableCommands {
             return refuse(
                 "ACKS requires CONSISTENCY LEADER; for a quorum table, set the number of acknowledgements with WRITE"
             )
+        }
+        guard isRaftGroup || partner == nil else {
+            return refuse("WITH requires CONSISTENCY LEADER")
         }
         guard !isRaftGroup || options == QuorumTableOptions() else {
             return refuse("WRITE, READ, CONFLICTS, SLOPPY and WEAK require CONSISTENCY QUORUM")
@@ -200,7 +215,7 @@ final class TableCommands {
             .create(
                 name: command.text(1), partitioning: partitioning, engine: engine,
                 replicas: replicas, splitPoints: splits, ifMissing: ifMissing, acks: acks,
-                quorum: isRaftGroup ? nil : options)
+                quorum: isRaftGroup ? nil : options, partner: partner)
         ) { [unowned self] slot, error in
             pipeline.complete(slot, as: .table, error.map(pipeline.failure(ofCreation:)))
         }

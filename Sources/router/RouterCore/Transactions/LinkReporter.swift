@@ -2,10 +2,11 @@ import KVBase
 import ShardCore
 
 /// Collects links, the pairs of shards that transactions need in one group, and reports them to the controller so that
-/// no rule separates the shards. Nothing is remembered after a report: while the map lacks the colocation, the next
-/// transaction yields the link again. This also makes up for a report that was lost or full.
+/// no rule separates the shards. While the map lacks the colocation, the next transaction yields the link again,
+/// which makes up for a report that was lost or full. Afterwards, one link an hour keeps the colocation from lapsing.
 struct LinkReporter: Sendable {
     static let interval = Nanoseconds.seconds(1)
+    static let renewalInterval = Nanoseconds.seconds(3_600)
     /// The most links in a report that come from transactions refused for spanning groups. A table that stays spread
     /// over groups causes such links endlessly, and they must not crowd out the others.
     static let refusalsMax = TransactionLink.countMax / 2
@@ -15,6 +16,7 @@ struct LinkReporter: Sendable {
         /// Tables are colocated as a whole, so any two of their shards stand for all.
         case tables(TableID, TableID)
         case refusal(ShardID, ShardID)
+        case renewal(set: UInt32)
     }
 
     private var links: [TransactionLink] = []
@@ -22,6 +24,9 @@ struct LinkReporter: Sendable {
     private var keys: Set<Key> = []
     private var refusalCount = 0
     private var nextReportAt = Instant.origin
+    /// The colocated sets whose use was reported, and need not be again until `renewAt`.
+    private var renewed: Set<UInt32> = []
+    private var renewAt = Instant.distantFuture
 
     /// Records the links, pairs of shards that must share a group, of a plan that is sent or refused. Allocates
     /// nothing, and does not call `client` for the client's description, unless there is a new link.
@@ -57,10 +62,15 @@ struct LinkReporter: Sendable {
             else { return }
             append(home.location.shard, route.location.shard, isRefused: false, client())
         }
-        // A link to another table colocates each of the two within itself as well.
-        guard !hasOtherTables, set == nil, table.database == nil,
-            admits(.tables(home.table, home.table))
-        else { return }
+        // The Redis keys of a database stay together anyway.
+        guard hasOtherTables || table.database == nil else { return }
+        if let set {
+            guard !renewed.contains(set), admits(.renewal(set: set)) else { return }
+            renewed.insert(set)
+        } else {
+            // A link to another table colocates each of the two within itself as well.
+            guard !hasOtherTables, admits(.tables(home.table, home.table)) else { return }
+        }
         append(home.location.shard, second, isRefused: false, client())
     }
 
@@ -81,12 +91,14 @@ struct LinkReporter: Sendable {
                 first: first, second: second, isRefused: isRefused, client: String(name)))
     }
 
-    /// When `takeReport` will return links; `.distantFuture` if there are none.
-    var nextWake: Instant { links.isEmpty ? .distantFuture : nextReportAt }
+    /// When `takeReport` has work; `.distantFuture` for never.
+    var nextWake: Instant { min(renewAt, links.isEmpty ? .distantFuture : nextReportAt) }
 
     /// Removes and returns the collected links; nil if there are none, or the last report was less than `interval` ago.
     mutating func takeReport(now: Instant) -> [TransactionLink]? {
+        if now >= renewAt { (renewed, renewAt) = ([], .distantFuture) }
         guard !links.isEmpty, now >= nextReportAt else { return nil }
+        if !renewed.isEmpty { renewAt = min(renewAt, now + Self.renewalInterval) }
         defer { (links, keys, refusalCount) = ([], [], 0) }
         nextReportAt = now + Self.interval
         return links

@@ -46,7 +46,10 @@ import Testing
         configure { $0.colocation = Colocation(set: 1) }
         exec(client, ["HSET t a 1 b 2"])
         host.wait(.seconds(1))
-        #expect(host.linkReports.count == 2)
+        exec(client, ["HSET t a 1 b 2"])
+        host.wait(.seconds(1))
+        // One more report renews the colocation.
+        #expect(host.linkReports.count == 3)
     }
 
     @Test func aRefusalIsReported() {

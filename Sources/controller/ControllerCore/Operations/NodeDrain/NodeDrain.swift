@@ -38,7 +38,7 @@ struct NodeDrain: OperationMachine {
         let first = Pass(
             groups: node.groups[...], placer: cluster.placer(now: now),
             busyDisks: parts.map(\.record.new),
-            partsMax: isRepairing ? 1 : Int(cluster.runtime[.replacementsMax]))
+            partsMax: isRepairing ? 1 : cluster.runtime.plannedCopiesMax)
         return [.wait(until: now + cluster.settings.commandTimeout)]
             + startNextPart(first, of: record, in: cluster)
     }

@@ -114,7 +114,13 @@ struct CopyRates: Sendable {
     /// nil until a replica's copy was timed.
     func seconds(toCopyReplicas plans: [Replacement], parallelMax: UInt64) -> UInt64? {
         let byDisk = Dictionary(plans.map { ($0.new, $0.bytes) }, uniquingKeysWith: +).values
-        let longest = max(byDisk.max() ?? 0, byDisk.reduce(0, +) / parallelMax)
+        return seconds(toCopy: Array(byDisk), parallelMax: parallelMax)
+    }
+
+    /// Estimates the time for copies of these sizes, `parallelMax` at a time. Returns nil until a replica's copy was
+    /// timed.
+    func seconds(toCopy sizes: [UInt64], parallelMax: UInt64) -> UInt64? {
+        let longest = max(sizes.max() ?? 0, sizes.reduce(0, +) / parallelMax)
         return longest == 0
             ? 0 : snapshot.map { TimeEstimate.seconds($0.milliseconds(for: longest)) }
     }

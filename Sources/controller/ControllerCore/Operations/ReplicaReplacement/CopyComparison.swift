@@ -35,7 +35,7 @@ struct CopyComparison: Sendable {
 
     /// Small shards are compared several at a time, because each costs a round trip through the log. Large ones are
     /// not, because each holds a view of the engines while it waits.
-    private static let attemptsMax = 8
+    static let attemptsMax = 8
     private static let bytesInFlightMax: UInt64 = 256 << 20
     /// A group refuses a shard briefly during a split or merge, and for good if it does not have all its records.
     private static let refusalsMax = 5

@@ -7,6 +7,7 @@ protocol ReplacementCluster: QuorumGroupState {
     /// Returns milliseconds since 1970, or 0 if the time is unknown.
     func wallClock(_ now: Instant) -> UInt64
     func bytes(of group: GroupID) -> UInt64
+    func bytesToCopy(of id: GroupID) -> UInt64
 
     // MARK: Health
 

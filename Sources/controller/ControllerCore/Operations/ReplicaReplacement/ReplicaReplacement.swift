@@ -166,8 +166,8 @@ struct ReplicaReplacement: OperationMachine {
         return operation.mayHaveSent ? [create] : [.note(""), create]
     }
 
-    /// Returns why the new replica cannot be created yet, or nil if it can. Each disk receives one new replica at a
-    /// time, and the whole cluster at most `replacements.max`. Older operations go first.
+    /// Returns why the new replica cannot be created yet, or nil if it can. `DiskCopies` limits the copies to each
+    /// disk, and the whole cluster runs at most `replacements.max`. Older operations go first.
     private static func obstacleToCreation(
         _ record: OperationRecord, _ cluster: some ReplacementCluster, _ now: Instant
     ) -> String? {
@@ -180,11 +180,18 @@ struct ReplicaReplacement: OperationMachine {
             $0.record.kind.bringsReplica && $0.record.id < record.id
                 && !$0.isProposed && !cluster.isHeldUp($0)
         }.map(\.record)
-        if let other = older.first(where: { $0.new.sharesDisk(with: record.new) }) {
+        let ahead = older.filter { $0.new.sharesDisk(with: record.new) }
+        if let other = ahead.first,
+            !DiskCopies(ahead, bytes: cluster.bytesToCopy(of:))
+                .admits(cluster.bytesToCopy(of: record.group), to: record.new)
+        {
             return "waits for operation \(other.id), which is copying a replica to the same disk"
         }
-        let taken = record.isRepair ? Repair.slotsUsed(by: older) : older.count
-        return taken < cluster.runtime[.replacementsMax]
+        let hasSlot =
+            record.isRepair
+            ? Repair.slotsUsed(by: older) < cluster.runtime[.replacementsMax]
+            : older.count < cluster.runtime.plannedCopiesMax
+        return hasSlot
             ? nil : "queued: \(plural(older.count, "new replica")) in progress"
     }
 

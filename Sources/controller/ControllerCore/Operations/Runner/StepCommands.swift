@@ -118,6 +118,15 @@ enum StepCommands {
             }
             return OperationRunner.advance(id, &cluster, &outbox)
         }
+        // The source stores a large commit and has not fenced the shard, so no client waits for the handover yet.
+        // A repair does, because it cannot change the members of either group meanwhile.
+        if let work = status.record.work, work.isHandover, error == .locked(work.moving),
+            !cluster.pendingRepairs.contains(where: {
+                $0.group == work.source || $0.group == work.target
+            })
+        {
+            cluster.operations.resetStallTimer(id, now: now)
+        }
         // The failure of an older repetition says nothing about the newest.
         guard status.command == outcome.id else { return }
         // After any other error the log has not decided, and the same command may succeed a moment later.

@@ -64,7 +64,8 @@ struct ShardMove: OperationMachine {
         case reactivateSource
     }
 
-    /// How long a handover may stay in `switching`, where clients and membership changes wait for it.
+    /// How long a handover may stay in `switching`, where clients and membership changes wait for it. The time in
+    /// which a large commit keeps the source from fencing does not count.
     private static let handoverTimeout = Nanoseconds.seconds(5)
 
     private(set) var step: Step

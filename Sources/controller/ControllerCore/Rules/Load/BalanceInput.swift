@@ -57,7 +57,7 @@ struct BalanceInput {
         policy.shardSlots = max(0, Int(runtime[.movesMax]) - cluster.operations.onShards.count)
         // Half of the slots stay free for repair.
         let copying = open.count { !$0.isProposed && $0.record.kind.bringsReplica }
-        policy.replicaSlots = max(0, max(1, Int(runtime[.replacementsMax]) / 2) - copying)
+        policy.replicaSlots = max(0, max(1, cluster.runtime.plannedCopiesMax / 2) - copying)
         return policy
     }
 
@@ -127,7 +127,7 @@ struct BalanceInput {
         // Moving the leader's replica would move the leader too.
         let fixedReplicas = fixedLeaders.union(requested?.groups ?? cluster.pinnedReplicas)
         let quiet = quiet
-        // A disk receives one replica at a time, so a replica that moves for load could delay a repair. Holding back
+        // A disk receives one large replica at a time, so a replica that moves for load could delay a repair. Holding back
         // only the awaited disks is not enough, because a repair's target is unknown until it is its turn.
         let yieldsToRepair =
             requested == nil && cluster.mode(of: .repair) == .auto && cluster.rules.repair.hasWork

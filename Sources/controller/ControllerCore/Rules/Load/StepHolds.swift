@@ -53,14 +53,14 @@ struct StepHolds {
     }
 
     /// Returns whether a step that frees disk space may start now. An urgent step may run alongside other operations,
-    /// but leaves some of `replacements.max` for repair. Any other step waits until the cluster is free to rebalance.
+    /// but leaves some slots for repair. Any other step waits until the cluster is free to rebalance.
     private func hasTurn(_ step: GoalStep) -> Bool {
         guard step.isUrgent else { return cluster.isFreeToRebalance }
         guard !cluster.isProposed(.rebalance, where: { $0.group == step.group }) else {
             return false
         }
         guard case .moveReplica = step.action else { return cluster.hasFreeSlot(.rebalance) }
-        let slots = Int(cluster.runtime[.replacementsMax])
+        let slots = cluster.runtime.plannedCopiesMax
         return Repair.slotsUsed(by: cluster.runningReplacements)
             < (cluster.rules.repair.hasWork ? slots / 2 : max(1, slots - 1))
     }

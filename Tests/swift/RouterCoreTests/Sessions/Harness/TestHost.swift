@@ -276,7 +276,7 @@ final class TestHost: RouterHost {
     private func execute(_ request: TableRequest) -> DatabaseError? {
         defer { publishMap() }
         switch request {
-        case .create(let name, _, _, _, _, _, _, _):
+        case .create(let name, _, _, _, _, _, _, _, _):
             if !tables.contains(name) { tables.append(name) }
         case .grow: Issue.record("routers convert no hashes")
         case .drop(let name):

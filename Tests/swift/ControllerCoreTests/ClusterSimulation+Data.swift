@@ -1,0 +1,19 @@
+import KVBase
+import ShardCore
+
+@testable import ControllerCore
+@testable import ControllerKit
+
+extension ClusterSimulation {
+    /// Gives each group one shard that is too large to be copied beside another.
+    func fillGroups() {
+        let splits = (1..<store.durable.groups.count).map { "\(100 + $0)" }
+        request(900, ControllerSimulationTests.create("filling", splits: splits))
+        run(for: .seconds(1))
+        for shard in store.durable.shards {
+            sizes[shard.id] = ShardReport(
+                shard: shard.id, epoch: shard.epoch, bytes: 16 << 20, records: 1)
+        }
+        run(for: .seconds(1))
+    }
+}
