@@ -66,6 +66,29 @@ import Testing
         #expect(try cluster.redis("HLEN", "t") == "801")
     }
 
+    /// The leader forgets that its last entry is committed, and can commit it again only with the receiver.
+    @Test func aSnapshotThatIsAheadOfARestartedLeaderBeginsAgain() throws {
+        let cluster = try TestCluster(groups: 1, nodeSettings: .shortLog(copyRate: "1MiB"))
+        let table = try ModelTable(cluster)
+        let members = try cluster.members()
+        let (lagging, other) = (members.followers[0], members.followers[1])
+        try cluster.crash(lagging)
+        try table.fill(512, valueBytes: 16 << 10)
+        try cluster.waitForLogTruncation()
+        try cluster.start(lagging)
+        try cluster.waitForLog(.receivingSnapshot, by: [lagging])
+        try table.put(["last": "1"])
+        try cluster.crash(other)
+        let before = try cluster.snapshotBytes(.received, by: lagging)
+        try cluster.poll("a pull from the leader") {
+            try cluster.snapshotBytes(.received, by: lagging) > before + (256 << 10)
+        }
+        try cluster.restart([members.leader])
+        try cluster.waitForLog(.snapshotInstalled, by: [lagging])
+        try table.put(["after": "1"])
+        try table.verify()
+    }
+
     @Test(arguments: EngineKind.allCases)
     func aSnapshotIncludesConcurrentWrites(engine: EngineKind) throws {
         let cluster = try TestCluster(

@@ -22,6 +22,8 @@ final class SnapshotCopy {
         var sources: [NodeID]
         /// Whether the leader is a last resort, because it is slow or is being replaced.
         var avoidsLeader: Bool
+        /// Whether the group can commit without this replica.
+        var hasMajority: Bool
         /// The number of snapshots being received on this disk, which share the memory for slices.
         var snapshotCount: Int
     }
@@ -128,7 +130,10 @@ final class SnapshotCopy {
                 disk.scheduler.charge(.repair, bytes: 0)
                 sources.didFail(source, after: now - began, now: now)
             }
-            if kind == .cannotContinue, source == allowed.sources.last,
+            // A restarted leader may have applied less than was copied, and needs a majority to apply the rest again.
+            let isAhead = kind == .behind && plan.pulled.newestView.index > allowed.floor
+            let isStuck = kind == .cannotContinue || isAhead && !allowed.hasMajority
+            if isStuck, source == allowed.sources.last,
                 sources.leaderCannotContinue(copiedBytes: plan.pulled.bytes, now: now)
             {
                 return end(

@@ -150,7 +150,8 @@ final class SnapshotTarget {
         let logged = replica.needsResync && last.term == lease.term ? last.index : .none
         return SnapshotCopy.Allowance(
             term: lease.term, floor: max(lease.floor, logged), sources: sources,
-            avoidsLeader: !isVoter && !trusted.contains(leader), snapshotCount: space.snapshotCount)
+            avoidsLeader: !isVoter && !trusted.contains(leader), hasMajority: lease.hasMajority,
+            snapshotCount: space.snapshotCount)
     }
 
     func tick(_ now: Instant) {
