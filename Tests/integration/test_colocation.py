@@ -72,5 +72,6 @@ def test_tables_of_an_application_come_together(cluster):
     wait_for(lambda: not describe(cluster, "people")["colocation"]["separated"], what="the end of the reunion")
     client.execute_command("KV.CREATE", "by-name", "PARTITION", "HASH", "WITH", "people")
     assert count(client, ("people", "7"), ("by-name", "a"), ("by-name", "z")) == [2, 1, 1]
-    with pytest.raises(redis.ResponseError, match="there is no table named nobody$"):
+    with pytest.raises(redis.ResponseError, match="^there is no table named nobody$") as refusal:
         client.execute_command("KV.CREATE", "by-age", "WITH", "nobody")
+    assert not isinstance(refusal.value, redis.exceptions.TryAgainError)

@@ -61,7 +61,7 @@ extension ClusterViews {
     func repairSummary(of node: NodeID) -> String? {
         controller.records.repairProgress(of: node).map { progress in
             "repair is copying \(progress.copying) of them"
-                + (progress.queued > 0 ? ", and \(progress.queued) wait for their turn" : "")
+                + (progress.queued > 0 ? ", with \(progress.queued) more queued" : "")
                 + ": \(quantity(progress.bytesLeft)) left"
                 + (progress.secondsLeft.map { ", about \($0) s" } ?? "")
         }

@@ -137,12 +137,16 @@ enum ColocationChanges {
     ) throws(DatabaseError) -> GroupID {
         // The error of `activeTable(named:)` lists tables that the client may not know of.
         guard let partner = cluster.tables.id(named: name).flatMap({ cluster.tables[$0] }) else {
-            throw DatabaseError(.refused, "there is no table named \(name)")
+            throw DatabaseError(.invalidRequest, "there is no table named \(name)")
         }
-        if let obstacle = obstacle(toColocating: partner, cluster) { throw obstacle }
+        if let obstacle = obstacle(toColocating: partner, cluster) {
+            // Clients would retry after `.refused`.
+            throw obstacle.code == .refused
+                ? DatabaseError(.invalidRequest, obstacle.message) : obstacle
+        }
         guard GroupKind(table) == GroupKind(partner) else {
             throw DatabaseError(
-                .refused,
+                .invalidRequest,
                 "a table that stays with \(name) must be a Raft table with its engine and replicas: "
                     + "ENGINE \(partner.engine) REPLICAS \(partner.replicas)")
         }
@@ -151,7 +155,7 @@ enum ColocationChanges {
         }
         guard let group = cluster.shards.onlyGroup(of: [partner.id]) else {
             throw DatabaseError(
-                .refused,
+                .invalidRequest,
                 "table \(name) is spread over several groups; gather it first: "
                     + Shell.kvctl("table colocate", name))
         }
