@@ -209,6 +209,14 @@ def test_tables_are_made_and_dropped_by_who_may(start):
     assert writer.hget("made", "k") == b"v" and writer.delete("a") == 0
 
 
+def test_a_new_table_names_only_a_partner_that_its_creator_may_write(start):
+    router = start(users=[User("maker", "x", {"index": READ | WRITE | CREATE, "orders": READ})])
+    maker = router.redis(username="maker", password="x")
+    for partner in ("orders", "missing"):
+        reply = said(lambda partner=partner: maker.execute_command("KV.CREATE", "index", "WITH", partner))
+        assert reply.startswith(f"{DENIED}: '{partner}' requires write")
+
+
 def test_exec_asks_again(security, start):
     router = start(users=[ANNA])
     line = Line(router, "anna", "right")
