@@ -99,16 +99,39 @@ check-docs: .build/venv ## check links, tables, metrics and limits in the docs, 
 	$(PYTEST) -q -m docs $$(grep -l 'mark\.docs' Tests/integration/test_*.py)
 
 .PHONY: test
-test: deps lint test-swift test-integration ## install, lint, build, and run the tests that every change must pass
+test: deps-build ## install, lint, build, and run the tests that every change must pass
+	@# The build leaves a core idle while others wait for one large module.
+	nice $(MAKE) deps lint & checks=$$!; $(MAKE) build-tests; built=$$?; wait $$checks && exit $$built
+	$(MAKE) build kvsim
+	$(call beside_computing_tests,$(WAITING_TESTS) && ($(GATE)))
 
 # JUnit files with the duration of each test.
 REPORTS := .build/reports
 
-.PHONY: test-swift
-test-swift: deps ## the Swift tests of `make test`, optimized; ARGS="--filter SimulationTests"
+.PHONY: build-tests
+build-tests: deps-build
 	$(BUILD) --build-tests
-	@mkdir -p $(REPORTS)
-	$(SWIFT) test -c release --skip-build $(SWIFT_FLAGS) --xunit-output $(REPORTS)/swift.xml $(ARGS)
+
+SWIFT_TESTS = .build/release/rangekeeperPackageTests.xctest --testing-library swift-testing
+# The modules whose tests only compute. The others wait for real clocks, sockets or disks, and each that
+# waits holds one of the runner's threads, of which there is one per core.
+COMPUTING := '^(\w*Core|\w*Simulat\w*|ClusterScenario|Database|Scoreboard|ClientModel|LeaderCommands|Architecture)Tests\.'
+COMPUTING_LOG = $(REPORTS)/swift-computing.log
+WAITING_TESTS = $(SWIFT_TESTS) --skip $(COMPUTING) --xunit-output $(REPORTS)/swift-waiting.xml
+
+# $(call beside_computing_tests,COMMAND): runs COMMAND, and those modules on the CPU that it leaves idle.
+define beside_computing_tests
+mkdir -p $(REPORTS); \
+scripts/when-idle $(SWIFT_TESTS) --filter $(COMPUTING) --xunit-output $(REPORTS)/swift-computing.xml \
+    > $(COMPUTING_LOG) 2>&1 & computing=$$!; \
+trap 'kill $$computing' INT TERM HUP; $1; status=$$?; \
+if wait $$computing; then tail -n 1 $(COMPUTING_LOG); exit $$status; fi; \
+tail -n 50 $(COMPUTING_LOG); grep -a ✘ $(COMPUTING_LOG); exit 1
+endef
+
+.PHONY: test-swift
+test-swift: deps build-tests ## the Swift tests of `make test`, optimized; ARGS="--filter SimulationTests"
+	$(if $(ARGS),$(SWIFT_TESTS) $(ARGS),$(call beside_computing_tests,$(WAITING_TESTS)))
 
 # Against the programs that users run.
 PYTEST = RANGEKEEPER_BIN="$(CURDIR)/.build/release" RELEASED="$(abspath $(RELEASED))" .build/venv/bin/python -m pytest
@@ -116,7 +139,7 @@ PYTEST = RANGEKEEPER_BIN="$(CURDIR)/.build/release" RELEASED="$(abspath $(RELEAS
 WORKERS ?= 4
 PART ?= 1/1
 
-# $(call integration,NAME,MARKERS,PART): runs the tests that must be alone, then the others side by side.
+# $(call integration,NAME,MARKERS,PART): runs the timing tests one at a time, then the others side by side.
 # The first run caches the compiled tests for the workers of the second.
 define integration
 unset PYTHONDONTWRITEBYTECODE; status=0; \
@@ -131,13 +154,15 @@ endef
 	[[ -x $@/bin/python ]] || $(PYTHON) -m venv $@
 	@# An interrupted installation must not pass for a finished one.
 	@touch --date=@0 $@
-	$@/bin/pip install --quiet --disable-pip-version-check -r $<
+	$@/bin/pip install --quiet --no-compile --disable-pip-version-check -r $<
 	$@/bin/pip install --quiet --no-compile --disable-pip-version-check --upgrade --target $@/apart -r $(word 2,$^)
 	touch $@
 
+GATE = $(call integration,gate,not (extended or long),1/1)
+
 .PHONY: test-integration
 test-integration: deps build kvsim .build/venv ## the tests of `make test` that run real processes
-	$(call integration,gate,not (extended or long),1/1)
+	$(GATE)
 
 # A real S3 server, which Debian does not package. Without it, its tests are skipped and listed.
 .build/seaweedfs/bin/weed:

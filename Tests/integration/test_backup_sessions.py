@@ -188,8 +188,9 @@ class Session:
         shutil.rmtree(data)
         copy.rename(data)
         self.cluster.start(CONTROLLER)
-        create(self.cluster, "other")
-        self.check_told()
+        refused = self.cluster.kvctl("table", "create", "other")
+        assert refused.returncode != 0 and "gone back in time" in refused.stderr, refused
+        assert self.show()["tables"] == self.tables
 
     def disks_are_lost(self):
         """That of the controller, and before it some of nodes, for which there are no others yet."""

@@ -108,7 +108,7 @@ def add_a_host_and_reboot(site):
 def replace_a_dead_host(site):
     site.cut_power("db3")
     site.describe(REPAIRED)
-    site.apply()
+    site.apply("--remove", "hosts")
     site.assert_healthy(REPAIRED)
 
 

@@ -14,6 +14,7 @@ import pytest
 from conftest import Cluster, wait_for
 from fake_cluster import GET, GOODBYE, HELLO, QUORUM, REQUESTS, RESPONSES, frame, hello
 from harness.skips import ExpectedSkip
+from harness.threads import thread_files
 from test_metrics import value
 from test_node_commands import do
 from test_transient_faults import frozen
@@ -108,7 +109,7 @@ def test_reads_of_many_connections_are_shared_among_threads_and_counted(cluster)
             for router in routers:
                 assert sorted(router.answers(len(numbers))) == right(numbers)
             assert value(node, "kvnode_requests_total", op="get", result="ok") - before[0] == rounds * 8_000
-            threads = [(task / "comm").read_text() for task in Path(f"/proc/{node['pid']}/task").iterdir()]
+            threads = [name for name, in thread_files(node["pid"], "comm")]
             if "read-1\n" in threads and value(node, "kvnode_lane_reads_total") - before[1] > 40_000:
                 return
     pytest.fail("no lanes on several threads")

@@ -4,10 +4,10 @@ import os
 import random
 import re
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
 import pytest
 from conftest import Cluster, preloadable, wait_for
+from harness.threads import thread_files
 from test_metrics import value
 from test_node_commands import do
 
@@ -61,9 +61,8 @@ def wait_for_reads_ahead(cluster, before, count):
 
 def file_reads(cluster):
     """Calls of `read` and its kind by the nodes' reading threads. A key that is not in the files costs none."""
-    tasks = [task for node in cluster.info["nodes"] for task in Path(f"/proc/{node['pid']}/task").iterdir()]
-    return sum(int(re.search(r"syscr: (\d+)", (task / "io").read_text())[1])
-               for task in tasks if (task / "comm").read_text().startswith("read-"))
+    return sum(int(re.search(r"syscr: (\d+)", io)[1]) for node in cluster.info["nodes"]
+               for name, io in thread_files(node["pid"], "comm", "io") if name.startswith("read-"))
 
 
 @pytest.mark.parametrize("table", ["led", "leaderless"])

@@ -3,10 +3,10 @@
 import os
 import re
 import signal
-from pathlib import Path
 
 import pytest
 from conftest import _running, wait_for
+from harness.threads import thread_files
 from test_metrics import scrape
 
 RECORDS = 600
@@ -25,14 +25,8 @@ def wait_for_records(cluster, table, count):
 
 def bytes_read(cluster):
     """By the node's system calls, without RocksDB's own threads. The B+ tree is mapped, and does not show."""
-    total = 0
-    for task in Path(f"/proc/{cluster.info['nodes'][0]['pid']}/task").iterdir():
-        try:
-            if not re.search("rocksdb|scrub", (task / "comm").read_text()):
-                total += int(re.search(r"rchar: (\d+)", (task / "io").read_text())[1])
-        except (FileNotFoundError, ProcessLookupError):
-            pass
-    return total
+    threads = thread_files(cluster.info["nodes"][0]["pid"], "comm", "io")
+    return sum(int(re.search(r"rchar: (\d+)", io)[1]) for name, io in threads if not re.search("rocksdb|scrub", name))
 
 
 def metric(cluster, name, **labels):

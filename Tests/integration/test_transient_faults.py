@@ -14,11 +14,11 @@ import resource
 import socket
 import struct
 import time
-from pathlib import Path
 
 import pytest
 import redis
 from conftest import fill_up, is_alive, preloadable, wait_for
+from harness.threads import thread_files
 from test_controllers import ControllerNetwork
 from test_faults import seed_of
 from test_metrics import fetch, value
@@ -121,7 +121,7 @@ def cut_off(cluster, victims, generator):
 
 
 def is_stopped(pid):
-    return all(stat.read_text().rpartition(")")[2].split()[0] == "T" for stat in Path(f"/proc/{pid}/task").glob("*/stat"))
+    return all(stat.rpartition(")")[2].split()[0] == "T" for stat, in thread_files(pid, "stat"))
 
 
 @contextlib.contextmanager

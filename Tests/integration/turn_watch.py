@@ -4,6 +4,7 @@ import re
 import threading
 from pathlib import Path
 
+from harness.threads import thread_files
 from test_metrics import fetch
 
 
@@ -48,8 +49,9 @@ class TurnWatch:
 
 def loop_thread(node):
     """Threads that it starts inherit its name."""
-    threads = sorted(Path(f"/proc/{node['pid']}/task").iterdir(), key=lambda path: int(path.name))
-    return next(thread for thread in threads if (thread / "comm").read_text() == "loop\n")
+    tasks = f"/proc/{node['pid']}/task"
+    return next(Path(tasks, stat.split()[0]) for name, stat in thread_files(node["pid"], "comm", "stat")
+                if name == "loop\n")
 
 
 def worked(thread):

@@ -29,6 +29,7 @@ const TITLES = {
     restoreTable: ({restore}) => `Restore table ${restore.table}`,
     drill: ({restore}) => `Restore drill${restore ? ` of ${restore.table}` : ''}`,
     verifyTables: ({verification}) => `Verify ${verification.table ? `table ${verification.table}` : 'all tables'}`,
+    alterTables: ({tables}) => `Change the engine or replicas of ${tables.join(', ')}`,
     swapTables: ({tables}) => `Swap tables ${tables.join(' and ')}`,
 };
 
@@ -86,7 +87,7 @@ export function progress(operation) {
         bytesTotal && `${bytes(bytesDone)} of ${bytes(bytesTotal)}`,
         !paused && bytesPerSecond && `${bytes(bytesPerSecond)}/s`,
         !paused && secondsLeft && `${duration(secondsLeft * 1_000)} left`,
-        operation.throttled && 'throttled to protect request latency',
+        operation.throttled && 'throttled for clients or a repair',
         operation.note,
     ];
     return h('div', {class: 'job-progress'},

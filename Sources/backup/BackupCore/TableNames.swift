@@ -13,7 +13,7 @@ extension Table {
 
 extension Archive {
     /// Updates the list of table names to `present`, the tables that exist at `recoveryPoint`. Adds entries for new or
-    /// renamed tables, ends the entries of dropped or renamed ones, and updates the transaction options of the rest.
+    /// renamed tables, ends the entries of dropped or renamed ones, and updates the options of the rest that can change.
     /// Returns false if the list already matched.
     public mutating func recordTables(_ present: [Table], at recoveryPoint: Sequencer) -> Bool {
         // Tables that existed when the backup began count as having existed from the start.
@@ -25,6 +25,8 @@ extension Archive {
             let entry = tables[index].table
             if let table = current[entry.id], table.name == entry.name {
                 known.insert(entry.id)
+                tables[index].table.engine = table.engine
+                tables[index].table.replicas = table.replicas
                 tables[index].table.colocation = table.colocation
                 tables[index].table.transactionScope = table.transactionScope
                 isNew = isNew || tables[index].table != entry

@@ -31,4 +31,8 @@ extension FormatVersion {
     @inlinable public static var retainedRanges: Self { .eighth }
     /// The first format version in which nodes keep copies of the metadata.
     @inlinable public static var metadataCopies: Self { .eighth }
+    /// The first format version in which the engine and the replica count of a table can change.
+    @inlinable public static var tableAlterations: Self { .eighth }
+    /// The first format version in which idle groups sleep, and most heartbeats to the controller leave them out.
+    @inlinable public static var sleepingGroups: Self { .eighth }
 }

@@ -19,18 +19,13 @@ public enum Host {
     /// Whether any simulation has run in this process. It stays false in a daemon, which thereby
     /// avoids the thread-local lookup.
     private static let isSimulating = Atomic(false)
-    /// The thread-local slot of the simulated host. Tests run several simulations in parallel.
-    private static let key: pthread_key_t = {
-        var key = pthread_key_t()
-        let status = pthread_key_create(&key, nil)
-        precondition(status == 0, "internal error: pthread_key_create failed")
-        return key
-    }()
+    /// The simulated host of each thread. Tests run several simulations in parallel.
+    private static let hosts = ThreadLocal<any VirtualHost>()
 
     /// The simulated process that the calling thread is running; nil in production.
     public static var virtual: (any VirtualHost)? {
         guard isSimulating.load(ordering: .relaxed) else { return nil }
-        return pthread_getspecific(key)?.assumingMemoryBound(to: (any VirtualHost).self).pointee
+        return hosts.current
     }
 
     /// Runs `body` as part of a simulated process. Calls may nest.
@@ -38,12 +33,7 @@ public enum Host {
         on host: any VirtualHost, _ body: () throws(Failure) -> Value
     ) throws(Failure) -> Value {
         if !isSimulating.load(ordering: .relaxed) { isSimulating.store(true, ordering: .relaxed) }
-        let outer = pthread_getspecific(key)
-        return try withUnsafePointer(to: host) { (host) throws(Failure) in
-            pthread_setspecific(key, host)
-            defer { pthread_setspecific(key, outer) }
-            return try body()
-        }
+        return try hosts.bind(host, during: body)
     }
 
     public static func nanoseconds(on clock: Clock) -> UInt64 {

@@ -23,15 +23,19 @@ public final class WorkerThread: Sendable {
     /// In a simulation, the simulated worker that runs the jobs instead of a real thread; otherwise nil.
     private let virtual: (any VirtualWorker)?
 
-    /// Starts the thread, or throws if none can be created. `isBackground` lowers its CPU priority.
-    public init(name: String, isBackground: Bool = false) throws(DatabaseError) {
+    /// Starts the thread, or throws if none can be created. With `makePacer`, which is called on the thread, it is a
+    /// background worker, and has a lower CPU priority.
+    public init(name: String, makePacer: (@Sendable () -> any WorkerPacer)? = nil)
+        throws(DatabaseError)
+    {
         thread = Mutex(nil)
         virtual = Host.virtual?.makeWorker(name: name)
         guard virtual == nil else { return }
         let started = try NamedThread(name: name) { [self] in
+            guard let makePacer else { return work() }
             // On Linux this affects the calling thread only. If a sandbox forbids it, the priority stays as it is.
-            if isBackground { _ = nice(WorkerThread.backgroundNiceness) }
-            work()
+            _ = nice(WorkerThread.backgroundNiceness)
+            WorkerThread.run(pacedBy: makePacer()) { work() }
         }
         thread.withLock { $0 = started }
     }
@@ -69,10 +73,23 @@ public final class WorkerThread: Sendable {
     private func work() {
         while true {
             wakeUp.wait()
-            let (job, isEnding) = state.withLock { state in
-                (state.jobs.isEmpty ? nil : state.jobs.removeFirst(), state.isEnding)
+            Self.pacer?.resume()
+            let (hasRun, isEnding) = runNextJob()
+            if isEnding {
+                if !hasRun { return }
+            } else {
+                Self.pacer?.pace(at: .end)
             }
-            if let job { job() } else if isEnding { return }
         }
+    }
+
+    /// What the job has captured, such as an engine view, is released before this returns, and so before the thread
+    /// rests.
+    private func runNextJob() -> (hasRun: Bool, isEnding: Bool) {
+        let (job, isEnding) = state.withLock { state in
+            (state.jobs.isEmpty ? nil : state.jobs.removeFirst(), state.isEnding)
+        }
+        job?()
+        return (job != nil, isEnding)
     }
 }

@@ -125,8 +125,8 @@ public struct Balancer: Sendable {
         return Planner(
             layout,
             goals: [
-                SpaceGoal(), groupRate, cost, ReplicaCountGoal(), GroupBytesGoal(),
-                LeaderCountGoal(),
+                SpaceGoal(), groupRate, cost, ReplicaCountGoal(), NodeBytesGoal(),
+                GroupBytesGoal(), LeaderCountGoal(),
             ])
     }
 

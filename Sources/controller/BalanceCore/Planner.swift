@@ -2,7 +2,7 @@
 
 /// The balancing goals, in order of priority.
 public enum GoalName: CaseIterable, Sendable {
-    case space, groupRate, cost, replicaCount, groupBytes, leaderCount
+    case space, groupRate, cost, replicaCount, nodeBytes, groupBytes, leaderCount
 }
 
 protocol Goal: Sendable {

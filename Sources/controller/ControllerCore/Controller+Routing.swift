@@ -50,6 +50,9 @@ extension Controller {
                 let plan = try SwapPlan(name, with: other, in: records)
                 let swap = TableSwap.start(plan, owners: records.owners)
                 OperationStore.begin(swap, request: request, &records, &outbox)
+            case .alterTables(let wanted):
+                let new = TableAlteration.start(try AlterationPlan(wanted, in: records, now: now))
+                OperationStore.begin(new, request: request, &records, &outbox)
             case .verifyTables(let name):
                 try VerificationAdmission.start(of: name, request, &records, &outbox)
             case .split(let split):

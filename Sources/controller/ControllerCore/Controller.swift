@@ -171,7 +171,7 @@ public struct Controller: Sendable {
         if let load = heartbeat.load { loadRecorder.observe(load, of: id, &records) }
         loadRecorder.observeMoves(heartbeat, of: id, &records)
         UploadScheduler.observe(heartbeat.backup, of: id, isFirst: isFirst, &records)
-        if heartbeat.replicas.count != before.groups.count || isFirst {
+        if !heartbeat.omitsSleeping, heartbeat.replicas.count != before.groups.count || isFirst {
             GroupSupervisor.observeAbsent(
                 heartbeat.replicas, before.groups, of: id, &records, &outbox)
         }
@@ -209,8 +209,12 @@ public struct Controller: Sendable {
         for operation in records.operations.open {
             OperationRunner.advance(operation.record.id, &records, &outbox)
         }
-        let copies = records.rules.verification.verdicts.takeChanges()
-        if !copies.isEmpty { outbox.store(MetadataTransaction(changes: copies), then: .nothing) }
+        if records.formatVersion >= .replicaComparisons {
+            let changes = records.rules.verification.verdicts.takeChanges()
+            if !changes.isEmpty {
+                outbox.store(MetadataTransaction(changes: changes), then: .nothing)
+            }
+        }
         UploadScheduler.assignUploads(&records, &outbox)
         DeletionSweeper.sweepRetired(&records, &outbox)
         DeletionSweeper.releaseFormerShards(&records, &outbox)

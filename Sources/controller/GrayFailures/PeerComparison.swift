@@ -70,6 +70,7 @@ public struct PeerComparison: Sendable {
         /// The share of time in which the event loop stalled, or nil for a node that does not report it.
         var stall: Series?
         var cpuLimit: UInt64?
+        var isQuotaExhausted = false
         var logWrites: [Series] = []
         var symptoms = Symptoms()
         /// When the node last became slow, how slow it was, and which groups it led then.
@@ -113,6 +114,7 @@ public struct PeerComparison: Sendable {
         var history = histories[node] ?? History()
         history.stall = vitals == nil ? nil : history.stall ?? Series()
         history.cpuLimit = vitals.map { UInt64($0.cpuLimit) }
+        history.isQuotaExhausted = vitals?.isQuotaExhausted == true
         if let vitals {
             history.stall?.add(isThrottledByLoad(vitals, peers) ? 0 : UInt64(vitals.stalled))
         }
@@ -163,6 +165,7 @@ public struct PeerComparison: Sendable {
         return Symptoms(
             stall: excess(history.stall, .stall) { $0.stall?.pessimistic }.map {
                 "its process is stalled \($0.own / 10) % of the time, compared with \($0.usual / 10) % for its peers"
+                    + (history.isQuotaExhausted ? ", and its CPU quota is exhausted" : "")
             },
             disks: zip(disks, history.logWrites).map { disk, series in
                 // An idle node repeats its last measurement, so one stall shows longer there than on its peers.

@@ -1,5 +1,6 @@
 // The limits that a service, slice or container puts on this process.
 
+import KVBase
 import TelemetryCore
 
 /// The control group of a process, and its ancestors.
@@ -71,22 +72,33 @@ struct ControlGroup {
             .compactMap { numbers(in: directory, $0).first }.filter { $0 < 1 << 62 }.min()
     }
 
-    /// The lowest CPU quota in thousandths of a core, rounded up, or nil if none is set.
-    var cpuQuota: UInt64? {
-        let quotas =
-            unified.map { Self.numbers(in: $0, "cpu.max") }
+    /// The CPU quotas of the group and its ancestors, or nil if none is set. The limit is rounded up.
+    var cpuQuota: CPUSupply.Quota? {
+        let settings =
+            unified.map { ($0, Self.numbers(in: $0, "cpu.max")) }
             + legacyCPU.map {
-                Self.numbers(in: $0, "cpu.cfs_quota_us") + Self.numbers(in: $0, "cpu.cfs_period_us")
+                (
+                    $0,
+                    Self.numbers(in: $0, "cpu.cfs_quota_us")
+                        + Self.numbers(in: $0, "cpu.cfs_period_us")
+                )
             }
-        return quotas.filter { $0.count == 2 && $0[1] > 0 }.map { quota in
-            let (whole, rest) = (min(quota[0], 1 << 50) * 1_000).quotientAndRemainder(
-                dividingBy: quota[1])
-            return whole + min(1, rest)
-        }.min()
+        var quota: CPUSupply.Quota?
+        for (directory, microseconds) in settings where microseconds.count == 2 {
+            let (allowed, period) = (min(microseconds[0], 1 << 50), min(microseconds[1], 1 << 30))
+            guard period > 0 else { continue }
+            // The kernel's own throttled time is a sum over processors, so it is no share of the elapsed time.
+            let periods = ProcessFiles.counters("\(directory)/cpu.stat")["nr_throttled"] ?? 0
+            quota = CPUSupply.Quota(
+                limit: min(quota?.limit ?? .max, (allowed * 1_000 + period - 1) / period),
+                exhaustedTime: Nanoseconds(
+                    (quota?.exhaustedTime.count ?? 0) &+ periods &* period &* 1_000))
+        }
+        return quota
     }
 
     /// The CPU quota in cores, rounded up, or nil if none is set.
-    var processorsMax: Int? { cpuQuota.map { Int(clamping: ($0 + 999) / 1_000) } }
+    var processorsMax: Int? { cpuQuota.map { Int(clamping: ($0.limit + 999) / 1_000) } }
 
     /// Returns the numbers in the file `name` of a control group. The values `max` and `-1`, which mean no limit, are
     /// left out.

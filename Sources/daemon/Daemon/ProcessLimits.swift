@@ -25,10 +25,6 @@ public enum ProcessLimits {
         return max(1, counts.compactMap { $0 }.min() ?? 1)
     }
 
-    /// The CPU quota in thousandths of a core, or nil. Operators can change it while the process
-    /// runs.
-    public static func cpuQuota() -> UInt64? { ControlGroup.own.cpuQuota }
-
     /// Counts the processors that affinity and cpuset allow, from the mask in /proc/self/status.
     static func allowedProcessors(_ status: String) -> Int? {
         let name = "Cpus_allowed:"

@@ -35,7 +35,7 @@ extension MetadataReplica {
         guard let found = core.progress.first(where: { $0.member.replica == replica }) else {
             return nil
         }
-        let isLive = found.acknowledgedAt.map { now - $0 < MembershipWork.silenceMax } ?? false
+        let isLive = found.silence(at: now).map { $0 < MembershipWork.silenceMax } ?? false
         return (found.lag, isLive)
     }
 

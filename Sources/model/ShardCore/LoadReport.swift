@@ -76,8 +76,7 @@ public struct LoadReport: Hashable, Sendable, ByteCodable {
     public var heat: [ShardHeat]
     /// The node's CPU use and stalls.
     public var vitals: NodeVitals?
-    /// The latency and packet loss of the links to other nodes. Sent only with `timings`, as the last field of the
-    /// heartbeat.
+    /// The latency and packet loss of the links to other nodes. Sent only with `timings`.
     public var links: [LinkMeasurement] = []
     /// The measured CPU times.
     public var timings: LoadTimings?

@@ -355,6 +355,9 @@ public struct NodeHeartbeat: Hashable, Sendable {
     public var loopDelay: Nanoseconds
     public var disks: [DiskReport]
     public var replicas: [ReplicaReport]
+    /// Whether `replicas` leaves out those that have slept since the last heartbeat, whose reports still hold. It is
+    /// not encoded, since the kind of the frame tells it.
+    public var omitsSleeping = false
     /// The shards whose figures changed since the last heartbeat, or all on a new connection.
     public var shards: [ShardReport]
     /// The load of the groups that the node leads, included about once a second.
@@ -489,6 +492,9 @@ public struct NodeHeartbeat: Hashable, Sendable {
         writer.write(UInt16(clamping: load?.vitals?.cpuLimit ?? 1_000))
         writer.write(list: load?.blockedGroups ?? [])
         writer.write(list: load?.links ?? [])
+        guard let vitals = load?.vitals, vitals.waiting > 0 || vitals.throttled > 0 else { return }
+        writer.write(UInt16(clamping: vitals.waiting))
+        writer.write(UInt16(clamping: vitals.throttled))
     }
 
     public init(from reader: inout ByteReader) throws(DatabaseError) {
@@ -601,6 +607,10 @@ public struct NodeHeartbeat: Hashable, Sendable {
         let links = try reader.readList(
             of: LinkMeasurement.self, elementBytesMin: LinkMeasurement.byteCount)
         load?.links = links
+        guard !reader.isAtEnd else { return }
+        let (waiting, throttled) = (try reader.readUInt16(), try reader.readUInt16())
+        load?.vitals?.waiting = UInt32(min(waiting, 1_000))
+        load?.vitals?.throttled = UInt32(min(throttled, 1_000))
     }
 }
 

@@ -109,8 +109,7 @@ public enum FrameKind: UInt8, Sendable {
     case quotaUsage = 63
     /// Node or router to each controller whose hello supports it: a `TelemetryMessage`.
     case telemetry = 64
-    /// Node to node: a `StrainReport`, by which a leader tells followers its client latency, or
-    /// a follower tells leaders that it runs background work.
+    /// Node to node: the request latency that release 0.5 reports. It is ignored.
     case strain = 65
     /// Router to the active controller: the pairs of shards that transactions need to be in the
     /// same group (`LinkReport`).
@@ -146,6 +145,8 @@ public enum FrameKind: UInt8, Sendable {
     /// Operator tool to node, from format version 8: requests the node's copy of the metadata. The body is 1 for all
     /// of it, or 0 for its header. A node without a copy responds with an empty `metadataCopy` frame.
     case metadataCopyRequest = 101
+    /// Node to controller, from format version 8: a `NodeHeartbeat` that `omitsSleeping`.
+    case briefHeartbeat = 102
 }
 
 /// A frame is a header of 12 bytes (body length 4, CRC32C of the rest of header and body 4, kind 1,

@@ -28,7 +28,8 @@ public enum FramePermissions {
         case .pullRequest, .pullResponse, .transferNotice, .strain: direction == (.node, .node)
         case .quorumRequests: receiver == .node && (sender == .router || sender == .node)
         case .quorumResponses: sender == .node && (receiver == .router || receiver == .node)
-        case .register, .nodeHeartbeat, .commandOutcomes: direction == (.node, .controller)
+        case .register, .nodeHeartbeat, .briefHeartbeat, .commandOutcomes:
+            direction == (.node, .controller)
         case .registered, .nodeCommands: direction == (.controller, .node)
         case .watchMap, .unreachable, .telemetry:
             receiver == .controller && (sender == .node || sender == .router)

@@ -98,6 +98,12 @@ extension Message {
             writer.write(UInt8(13))
             writer.write(term)
             writer.write(floor)
+        case .sleep(let term):
+            writer.write(UInt8(14))
+            writer.write(term)
+        case .wake(let term):
+            writer.write(UInt8(15))
+            writer.write(term)
         }
     }
 
@@ -143,6 +149,8 @@ extension Message {
         case 7: self = .timeoutNow(term: term)
         case 8: self = .snapshotInstalled(term: term, position: try reader.readPosition())
         case 13: self = .retain(term: term, above: try reader.readIndex())
+        case 14: self = .sleep(term: term)
+        case 15: self = .wake(term: term)
         default:
             throw DatabaseError(
                 .malformed, "protocol error: unknown replication message type \(kind)")

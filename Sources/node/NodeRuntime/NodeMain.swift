@@ -92,7 +92,7 @@ public enum NodeMain {
         Setting(
             "scrub.rate", .bytes(64 << 10...16 << 30), default: "32MiB",
             help: "Maximum bytes per second that a scrub reads from a disk; a quarter of it while"
-                + " requests are slow or data is being moved."),
+                + " data is being moved."),
         Setting(
             "data-backup.spool", .bytes(0...1 << 44), default: "8GiB",
             help:

@@ -121,15 +121,11 @@ public struct QuorumReply: Hashable, Sendable {
     public var number: UInt64
     /// The replica's latest epoch. A requester with a lower one must refresh its map.
     public var epoch: Epoch
-    /// How loaded the replica's node is: its request latency, as a percentage of the highest latency that background
-    /// copies may cause.
-    public var strain: UInt8
     public var content: Content
 
-    public init(number: UInt64, epoch: Epoch, strain: UInt8 = 0, content: Content) {
+    public init(number: UInt64, epoch: Epoch, content: Content) {
         self.number = number
         self.epoch = epoch
-        self.strain = strain
         self.content = content
     }
 }
@@ -272,7 +268,8 @@ extension QuorumReply {
     public func encode(into writer: inout ByteWriter) {
         writer.write(number)
         writer.write(epoch)
-        writer.write(strain)
+        // Release 0.5 expects a measure of load here, in which zero means idle.
+        writer.write(UInt8(0))
         switch content {
         case .key(.holding(let holding, let sealed, let isBare)):
             writer.write(UInt8(1))
@@ -324,7 +321,7 @@ extension QuorumReply {
     public init(from reader: inout ByteReader) throws(DatabaseError) {
         number = try reader.readUInt64()
         epoch = try reader.read()
-        strain = try reader.readUInt8()
+        _ = try reader.readUInt8()
         switch try reader.readUInt8() {
         case 1:
             let record = try reader.readOptional(QuorumRecord.self)

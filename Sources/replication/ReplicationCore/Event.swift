@@ -46,6 +46,10 @@ public enum Event: Sendable {
     case snapshotInstalled(position: LogPosition, membership: Membership, from: ReplicaID)
     /// A connection to the replica's node broke or was refused.
     case unreachable(ReplicaID)
+    /// The node of a member of the sleeping group has missed heartbeats, and was last heard at `since`.
+    case silent(ReplicaID, since: Instant)
+    /// Ends the group's sleep, so that its leader gets a lease again.
+    case wake
     /// The snapshot that is being sent to the follower `to` will include all entries up to `index`.
     case snapshotAdvanced(to: ReplicaID, index: LogIndex)
     /// The runtime has finished or abandoned sending a snapshot to the follower `to`.

@@ -97,9 +97,7 @@ struct Leadership: Sendable {
         commit: LogIndex, returnsStamps: Bool, tuning: Tuning, now: Instant,
         into effects: inout Effects
     ) {
-        // At multiples of the interval, so that the heartbeats of all groups of a node share their frames.
-        let interval = tuning.heartbeatInterval.count
-        heartbeatDue = now + Nanoseconds(interval - now.nanoseconds % interval)
+        heartbeatDue = tuning.nextHeartbeat(after: now)
         let isBrief = lease.ask(at: now, tuning)
         let round = reads.startRound()
         for follower in followers {

@@ -37,13 +37,18 @@ public enum Message: Hashable, Sendable {
     /// Tells a follower to keep the entries after the committed index `above`, which some member may still need. No
     /// member needs earlier ones.
     case retain(term: Term, above: LogIndex)
+    /// Tells a follower that the group is idle, and that the next heartbeat follows after `Tuning.sleepInterval`.
+    case sleep(term: Term)
+    /// Tells a member that the sender no longer sleeps, and needs regular heartbeats.
+    case wake(term: Term)
 
     public var term: Term {
         switch self {
         case .voteRequest(let term, _, _, _), .voteResponse(let term, _, _, _),
             .append(let term, _, _, _), .appendResponse(let term, _, _, _),
             .heartbeat(let term, _, _, _, _, _), .heartbeatResponse(let term, _, _, _, _, _),
-            .timeoutNow(let term), .snapshotInstalled(let term, _), .retain(let term, _):
+            .timeoutNow(let term), .snapshotInstalled(let term, _), .retain(let term, _),
+            .sleep(let term), .wake(let term):
             return term
         }
     }

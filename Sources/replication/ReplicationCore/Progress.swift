@@ -28,9 +28,10 @@ public struct FollowerProgress: Sendable {
     /// When an append was last sent to the follower, or `match` last advanced.
     var activeAt: Instant
     /// The send time, by the leader's clock, of the latest heartbeat that the follower accepted.
-    public internal(set) var acknowledgedAt: Instant?
-    /// When this leader began to track the follower: at its election, or when the follower was added to the group.
-    private let trackedSince: Instant
+    var acknowledgedAt: Instant?
+    /// The time until which the follower is presumed to have responded: when this leader began to track it, or when the
+    /// group last woke. It is `distantFuture` while the group sleeps.
+    var presumedAt: Instant
     /// The time since which the follower has been behind and has answered heartbeats without its `match` advancing; nil
     /// if it is not stalled.
     private(set) var stalledSince: Instant?
@@ -57,12 +58,17 @@ public struct FollowerProgress: Sendable {
         self.member = member
         self.next = next
         self.activeAt = now
-        self.trackedSince = now
+        self.presumedAt = now
     }
 
     /// The time from which the follower's silence is measured. A new follower may become a voter before it has been
-    /// sent a heartbeat, so the time before `trackedSince` does not count. Leases must use `acknowledgedAt` instead.
-    var heardAt: Instant { max(trackedSince, acknowledgedAt ?? .origin) }
+    /// sent a heartbeat, so the time before `presumedAt` does not count. Leases must use `acknowledgedAt` instead.
+    var heardAt: Instant { max(presumedAt, acknowledgedAt ?? .origin) }
+
+    /// Returns how long the follower has not responded, or nil if it has never accepted a heartbeat of this leader.
+    public func silence(at now: Instant) -> Nanoseconds? {
+        acknowledgedAt == nil ? nil : now - heardAt
+    }
 
     /// Returns the index above which the follower may need entries, or nil if that is below
     /// `oldest`, where the leader's log starts.

@@ -68,6 +68,7 @@ extension Replica {
         if let due = leadership?.heartbeatDue, now >= due {
             sendHeartbeats(now: now, into: &effects)
             updateRetention(now: now, into: &effects)
+            sleepIfIdle(now: now, into: &effects)
         }
     }
 

@@ -22,6 +22,11 @@ public struct Replica: Sendable {
     /// The replica's part of its node's memory for compactable entries, in bytes. It caps `Tuning.retainedBytesMax` and
     /// `Tuning.restoreBytesMax`.
     public var retentionShare = Int.max
+    /// Whether this replica puts its idle group to sleep while it leads. The runtime must then send `Event.silent`.
+    public var maySleep = false
+    public internal(set) var isAsleep = false
+    /// When an event last showed that the group is in use.
+    var usedAt: Instant
     public internal(set) var role: Role = .learner
     /// The leader of `term`; `.none` when unknown.
     public internal(set) var leader: ReplicaID = .none
@@ -108,7 +113,7 @@ public struct Replica: Sendable {
         promiseUntil =
             restored.hardState.term > .none ? now + tuning.leaseDuration : .origin
         boundUntil = promiseUntil
-        fallbackDeadline = now
+        (fallbackDeadline, usedAt) = (now, now)
         if applied.index < log.lastIndex {
             for entry in log.slice(from: applied.index.next(), through: log.lastIndex)
             where entry.kind == .membership {
@@ -153,9 +158,11 @@ public struct Replica: Sendable {
     /// Handles one event, and appends to `effects`, which the runtime must drain before the next
     /// `propose`. Precondition: `now` never decreases.
     public mutating func step(_ event: Event, now: Instant, into effects: inout Effects) {
+        stir(for: event, now: now, into: &effects)
         switch event {
         case .message(let from, let message):
-            if from != id { receive(message, from: from, now: now, into: &effects) }
+            guard from != id, !ignores(message, from: from, now: now) else { break }
+            receive(message, from: from, now: now, into: &effects)
         case .tick:
             tick(now: now, into: &effects)
         case .persisted(let ticket):
@@ -197,6 +204,7 @@ public struct Replica: Sendable {
                 position: position, membership: membership, from: from, now: now, into: &effects)
         case .unreachable(let replica):
             unreachable(replica, now: now)
+        case .wake, .silent: break
         case .snapshotAdvanced(let replica, let index):
             guard let slot = leadership?.position(of: replica) else { break }
             leadership?.followers[slot].snapshotAdvanced(to: index)
@@ -218,6 +226,18 @@ public struct Replica: Sendable {
             canPropose: isSettled && acceptsProposals, canRead: acceptsReads,
             lease: isSettled ? leadership?.lease : nil, tuning: tuning,
             provenAt: stateAge.provenAt)
+    }
+
+    /// Whether a request comes from outside a group that has a working leader. After an unsafe recovery, the excluded
+    /// replicas may be a majority of the former members. A refusal would tell them the new term, and they would elect a
+    /// leader above it. A leader that this replica does not know yet is heard once the former one has gone silent.
+    private func ignores(_ message: Message, from: ReplicaID, now: Instant) -> Bool {
+        switch message {
+        case .voteRequest, .append, .heartbeat:
+            from != leader && !membership.contains(from) && membership.isVoter(id)
+                && (role == .leader || leader != .none && now < promiseUntil)
+        default: false
+        }
     }
 
     private mutating func receive(
@@ -256,6 +276,8 @@ public struct Replica: Sendable {
                 term: term, position: position, from: from, now: now, into: &effects)
         case .retain(let term, let floor):
             if term == hardState.term, from == leader { retention.setFloor(floor, into: &effects) }
+        case .sleep(let term): receiveSleep(term: term, from: from, now: now, into: &effects)
+        case .wake: break
         }
     }
 
@@ -295,6 +317,7 @@ public struct Replica: Sendable {
         term: Term, leader: ReplicaID, because reason: LeadershipReason? = nil, now: Instant,
         into effects: inout Effects
     ) {
+        isAsleep = false
         let wasActive = role != .follower && role != .learner
         abandonLeadership(because: reason, into: &effects)
         if term > hardState.term {

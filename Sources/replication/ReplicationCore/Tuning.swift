@@ -6,6 +6,8 @@ import KVBase
 public struct Tuning: Hashable, Sendable {
     public var tickInterval: Nanoseconds = .milliseconds(10)
     public var heartbeatInterval: Nanoseconds = .milliseconds(50)
+    /// The time without requests after which a group sleeps, and then the time between its heartbeats.
+    public var sleepInterval: Nanoseconds = .seconds(2)
     public var leaseDuration: Nanoseconds = .milliseconds(250)
     /// The shorter lease duration that a leader uses while heartbeats return promptly, so that a dead leader is
     /// replaced sooner. At most `leaseDuration`.
@@ -59,6 +61,11 @@ public struct Tuning: Hashable, Sendable {
     public var quorumReadsMax = 4_096
 
     public init() {}
+
+    /// Returns the next multiple of `heartbeatInterval`, at which the heartbeats of all groups of a node share frames.
+    public func nextHeartbeat(after now: Instant) -> Instant {
+        now + Nanoseconds(heartbeatInterval.count - now.nanoseconds % heartbeatInterval.count)
+    }
 
     /// How long a follower that accepts a heartbeat promises not to vote for another leader.
     public func promiseDuration(isBrief: Bool) -> Nanoseconds {

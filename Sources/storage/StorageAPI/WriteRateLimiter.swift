@@ -2,6 +2,7 @@
 
 import Glibc
 import Synchronization
+import Threads
 
 /// Rate-limits background writes. A writer syncs after every `stepBytes`, and then pauses in
 /// proportion to the time that the sync took. The event loop sets the limit, and any number of
@@ -62,12 +63,14 @@ public final class WriteRateLimiter: Sendable {
 
     /// Sleeps for the pause that the limit requires after the calling writer has synced `bytes` in `duration`. A
     /// background writer also passes the CPU time of the step, and pauses in proportion to it, regardless of the
-    /// minimum rate.
+    /// minimum rate. A worker that has a budget of its own pauses for that instead.
     public func rest(
         afterSyncing bytes: Int, in duration: Duration, computing cpuTime: Duration = .zero
     ) {
         let rest = recordSync(of: bytes, in: duration, computing: cpuTime)
-        if rest > .zero { usleep(useconds_t(rest / .microseconds(1))) }
+        guard rest > .zero else { return }
+        if let pacer = WorkerThread.pacer { return pacer.pace(at: .stepUnderLock) }
+        usleep(useconds_t(rest / .microseconds(1)))
     }
 
     /// Records a sync, and returns the pause that must follow it.

@@ -229,6 +229,8 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
         try slice.validate()
         if !permit.isRevoked { base.prepare(for: slice) }
         while !permit.isRevoked {
+            // Waiting for compactions or checkpoints is no use of the disk.
+            WorkerThread.pacer?.resume()
             // The lock's holder may wait for room indefinitely, and the slice would take what it waits for.
             guard !lacksSpace else {
                 throw DatabaseError(
@@ -247,6 +249,7 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
                 return true
             }
             if isWritten == true { return true }
+            WorkerThread.pacer?.pace(at: .end)
             usleep(Self.pauseMicroseconds)
         }
         return false

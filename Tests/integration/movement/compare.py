@@ -4,6 +4,7 @@
 """
 
 import argparse
+import contextlib
 import dataclasses
 import json
 import os
@@ -11,7 +12,9 @@ import shutil
 import subprocess
 import sys
 import time
+from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 from conftest import BINARIES, REPOSITORY, Cluster, free_port_base, wait_for
 from measure_operations import head, row
@@ -25,6 +28,8 @@ from movement.usage import settle, usage
 
 ROWS = ("handover", "replace", "split", "loaded", "restore", "failover")
 INCOMPRESSIBLE = ("--values", "10000000")
+#: The seed is new, so that the keys are not cached by earlier runs.
+ENDLESS = ("--duration", "60m", "--seed", "3")
 #: With fewer, a short stall occupies them all, and the latency is mostly the load generator's own queue.
 CONNECTIONS = 512
 
@@ -33,6 +38,23 @@ def copy_cluster(source: Path, target: Path) -> None:
     """Table files never change, so links will do. Nodes recreate their reserves."""
     shutil.copytree(source, target, ignore=shutil.ignore_patterns("reserve*"),
                     copy_function=lambda old, new: os.link(old, new) if old.endswith(".sst") else shutil.copy(old, new))
+
+
+def ratio(seconds: float, peer_seconds: float | None) -> str:
+    return f"{seconds / peer_seconds:.2f} ({peer_seconds:.2f} s)" if peer_seconds else "-"
+
+
+@contextlib.contextmanager
+def serving(command: list[str], connections: int = CONNECTIONS) -> Iterator[dict[str, Any]]:
+    """Runs a load generator during the block. Yields its report, which is filled in afterwards."""
+    report: dict[str, Any] = {}
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as clients:
+        try:
+            wait_for(lambda: len(os.listdir(f"/proc/{clients.pid}/fd")) > connections, what="the clients")
+            yield report
+        finally:
+            clients.terminate()
+        report |= json.loads(clients.communicate()[0])
 
 
 class Comparison:
@@ -57,9 +79,11 @@ class Comparison:
             self._idle("replace", replace_command(cluster), self._size, 1, peer_seconds["replace"])
         if "split" in rows:
             self._idle("split", split_command(cluster, self._work.records), self._size // 2, 3, peer_seconds["split"])
-        if "loaded" in rows:
+        for name in ("replace", "split") if "loaded" in rows else ():
+            self._cluster.down()
+            theirs = self._peer(name, is_loaded=True)
             self._reset()
-            self._split_under_load()
+            self._under_load(name, theirs)
         if "restore" in rows:
             self._reset("--data-backup-to", str(cluster.directory.with_name("backup")))
             self._back_up()
@@ -92,12 +116,15 @@ class Comparison:
     def _back_up(self) -> None:
         wait_for(lambda: do(self._cluster, "backup", "now", "--scope", "data"), 600, "a complete backup")
 
-    def _peer(self, name: str) -> float | None:
+    def _peer(self, name: str, is_loaded: bool = False) -> float | None:
         if self._options.peer is None:
             return None
         flags = ["--records", str(self._work.records), "--value-bytes", str(self._work.bytes), *INCOMPRESSIBLE]
         with loaded_peer(self._options.peer, flags, is_cluster=name == "split") as peer:
-            return peer.migrate() if name == "split" else peer.full_sync()
+            load = [*peer.client("mixed"), *flags, "--connections", str(CONNECTIONS), "--rate", str(self._options.rate),
+                    "--json", *ENDLESS]
+            with serving(load) if is_loaded else contextlib.nullcontext():
+                return peer.migrate() if name == "split" else peer.full_sync()
 
     def _idle(self, name: str, command: list[object], size: int, replicas: int, peer_seconds: float | None) -> None:
         resting_cores = settle(self._cluster)
@@ -110,30 +137,24 @@ class Comparison:
         total = usage(self._cluster).since(start)
         cpu = [(used.cpu - resting_cores * used.seconds) * 1e9 / size for used in (total, during)]
         row(name, self._work.bytes, f"{size / 1e6:.0f}", f"{outcome.seconds:.2f}",
-            f"{outcome.seconds / peer_seconds:.2f} ({peer_seconds:.2f} s)" if peer_seconds else "-",
-            f"{cpu[0]:.1f} ({cpu[1]:.1f})", f"{total.written / size / replicas:.2f}", "-", outcome.estimate,
-            outcome.steps)
+            ratio(outcome.seconds, peer_seconds), f"{cpu[0]:.1f} ({cpu[1]:.1f})", f"{total.written / size / replicas:.2f}",
+            "-", outcome.estimate, outcome.steps)
 
-    def _split_under_load(self) -> None:
+    def _under_load(self, name: str, peer_seconds: float | None) -> None:
         cluster, work, rate = self._cluster, self._work, self._options.rate
-        command, flags = split_command(cluster, work.records), (*INCOMPRESSIBLE, "--rate", rate)
+        command = split_command(cluster, work.records) if name == "split" else replace_command(cluster)
+        size, flags = self._size // 2 if name == "split" else self._size, (*INCOMPRESSIBLE, "--rate", rate)
         settle(cluster)
         # Cold caches would inflate the latency that the split is compared with.
         bench(cluster, work, "mixed", *flags, "--duration", "1s")
         before = bench(cluster, work, "mixed", *flags, "--duration", "4s", "--seed", 2)
-        with subprocess.Popen(bench_command(cluster, work, "mixed", *flags, "--duration", "60m", "--seed", 3),
-                              stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as clients:
-            try:
-                wait_for(lambda: len(os.listdir(f"/proc/{clients.pid}/fd")) > work.connections, what="the clients")
-                outcome = operate(cluster, command, self._size // 2)
-            finally:
-                clients.terminate()
-            during = json.loads(clients.communicate()[0])
+        with serving(bench_command(cluster, work, "mixed", *flags, *ENDLESS)) as during:
+            outcome = operate(cluster, command, size)
         latency = ", ".join(f"{report['latencyMicros']['p99'] / 1e3:.1f}" for report in (before, during))
         if queueing := during.get("queueingMicros"):
             latency += f" (generator's queue: {queueing['p99'] / 1e3:.1f})"
-        row(f"split at {rate:,}/s", work.bytes, f"{self._size / 2e6:.0f}", f"{outcome.seconds:.2f}", "-", "-", "-",
-            latency, outcome.estimate, outcome.steps)
+        row(f"{name} at {rate:,}/s", work.bytes, f"{size / 1e6:.0f}", f"{outcome.seconds:.2f}",
+            ratio(outcome.seconds, peer_seconds), "-", "-", latency, outcome.estimate, outcome.steps)
         assert not during["errors"], f"clients got errors: {during['errors']}"
 
 

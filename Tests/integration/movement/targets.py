@@ -4,20 +4,24 @@
 
 Rows:
   impact     p99 during and after a copying split and a replace, against before
+  yielding   a copying split and a replace at 25 requests/s and at 80 % of saturation, against idle
   stall      the longest request under steady writes, against the baseline release
   handover   a split without copying at two sizes, and the bytes that it writes
   idle       a copying split and a replace without clients, against Valkey or Redis
   files      CPU time per get with 10,000 table files on a disk, against 100 (LSM engine; needs rocksdb-tools)
   saturated  the highest put rate, against the baseline release
+  sleeping   CPU time of an idle cluster with 1,000 groups, against 2
+  tiny       the repair of 60 tiny groups, against one
+  spare      the repair of a node with a spare, against without
 
-Each run uses a new cluster. A figure is the median of the runs, followed by its range.
+The last three rows have fixed sizes and use the LSM engine. Each run uses a new cluster. A figure is the median of the runs, followed by its range.
 """
 
 import argparse
 import contextlib
 import dataclasses
+import functools
 import itertools
-import json
 import os
 import shutil
 import statistics
@@ -33,7 +37,8 @@ from harness.tuning import NO_SYNC
 from measuring import RULES, Work, bench, bench_command
 from test_node_commands import do
 
-from movement.compare import CONNECTIONS, INCOMPRESSIBLE, executable
+from movement import groups
+from movement.compare import CONNECTIONS, INCOMPRESSIBLE, executable, serving
 from movement.operations import KEY_BYTES, TABLE, operate, positive, replace_command, split_command
 from movement.peer import loaded_peer
 from movement.usage import file_bytes, settle, usage
@@ -93,7 +98,7 @@ class Scenario:
                 start = usage(cluster)
                 before = self._paced(cluster, "mixed", options.before_seconds)
                 used = usage(cluster).since(start)
-                with self._clients(cluster) as during:
+                with self._clients(cluster, options.rate) as during:
                     seconds = operate(cluster, command, size).seconds
                 after = self._paced(cluster, "mixed", options.after_seconds)
             usual = milliseconds(before, "latencyMicros", "p99")
@@ -105,6 +110,21 @@ class Scenario:
                             f"{name}, longest {phase}, ms": milliseconds(report, "latencyMicros", "max"),
                             f"{name}, p99 of the generator's queue {phase}, ms":
                                 milliseconds(report, "queueingMicros", "p99")}
+        return figures
+
+    def yielding(self) -> Figures:
+        figures: Figures = {}
+        for name, load in itertools.product(self._options.operations, ("idle", "25/s", "80 %")):
+            with self._cluster(self._work) as cluster, contextlib.ExitStack() as clients:
+                command, size = self._operation(cluster, name)
+                if load == "80 %":
+                    highest = bench(cluster, self._work, "mixed", *INCOMPRESSIBLE, "--duration", "3s")["throughput"]
+                    clients.enter_context(self._clients(cluster, int(0.8 * highest)))
+                elif load == "25/s":
+                    clients.enter_context(self._clients(cluster, 25))
+                figures[f"{name}, {load}, s"] = seconds = operate(cluster, command, size).seconds
+            if load != "idle":
+                figures[f"{name}, {load} against idle"] = seconds / figures[f"{name}, idle, s"]
         return figures
 
     def stall(self) -> Figures:
@@ -213,24 +233,18 @@ class Scenario:
             finally:
                 cluster.kvctl("playground", "down")
 
-    def _load_flags(self, seconds: int) -> list[object]:
-        return [*INCOMPRESSIBLE, "--rate", self._options.rate, "--duration", f"{seconds}s", "--seed", next(self._seeds)]
+    def _load_flags(self, seconds: int, rate: int) -> list[object]:
+        return [*INCOMPRESSIBLE, "--rate", rate, "--duration", f"{seconds}s", "--seed", next(self._seeds)]
 
     def _paced(self, cluster: Cluster, workload: str, seconds: int) -> Report:
-        return bench(cluster, self._work, workload, *self._load_flags(seconds))
+        return bench(cluster, self._work, workload, *self._load_flags(seconds, self._options.rate))
 
     @contextlib.contextmanager
-    def _clients(self, cluster: Cluster) -> Iterator[Report]:
+    def _clients(self, cluster: Cluster, rate: int) -> Iterator[Report]:
         """Runs the mixed load until the block ends, and only then fills in the report."""
-        report: Report = {}
-        with subprocess.Popen(bench_command(cluster, self._work, "mixed", *self._load_flags(3_600)),
-                              stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as clients:
-            try:
-                wait_for(lambda: len(os.listdir(f"/proc/{clients.pid}/fd")) > self._work.connections, what="the clients")
-                yield report
-            finally:
-                clients.terminate()
-            report |= json.loads(clients.communicate()[0])
+        command = bench_command(cluster, self._work, "mixed", *self._load_flags(3_600, rate))
+        with serving(command, self._work.connections) as report:
+            yield report
         assert not report["errors"], f"clients got errors: {report['errors']}"
 
     def _against_baseline(self, measure: Callable[[Cluster], Figures], compared: str) -> Figures:
@@ -246,7 +260,8 @@ class Scenario:
 
 ROWS: dict[str, Callable[[Scenario], Figures]] = {
     "impact": Scenario.impact, "stall": Scenario.stall, "handover": Scenario.handover, "idle": Scenario.idle,
-    "files": Scenario.files, "saturated": Scenario.saturated}
+    "files": Scenario.files, "saturated": Scenario.saturated, "yielding": Scenario.yielding}
+GROUP_ROWS: dict[str, Callable[[], Figures]] = {"sleeping": groups.idle, "tiny": groups.tiny, "spare": groups.spare}
 
 
 def programs(text: str) -> Path:
@@ -257,10 +272,10 @@ def programs(text: str) -> Path:
 
 def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--rows", nargs="+", choices=list(ROWS), default=list(ROWS), help="default: all")
+    parser.add_argument("--rows", nargs="+", choices=[*ROWS, *GROUP_ROWS], default=[*ROWS, *GROUP_ROWS], help="default: all")
     parser.add_argument("--engines", nargs="+", choices=("lsm", "btree"), default=["lsm", "btree"], help="default: both")
     parser.add_argument("--operations", nargs="+", choices=("split", "replace"), default=["split", "replace"],
-                        help="of the rows 'impact' and 'idle'; default: both")
+                        help="of the rows 'impact', 'yielding' and 'idle'; default: both")
     parser.add_argument("--value-bytes", nargs="+", type=positive, default=[100, 2_000], help="default: 100 2000")
     parser.add_argument("--handover-megabytes", nargs=2, type=positive, default=[50, 5_000], metavar=("SMALL", "LARGE"),
                         help="default: 50 5000")
@@ -285,19 +300,29 @@ def number(value: float) -> str:
     return f"{value:,.0f}" if value >= 100 else f"{value:.3g}"
 
 
+def print_rows(cells: tuple[str, ...], count: int, measure: Callable[[], Figures]) -> None:
+    """Prints a row for each figure of `count` runs."""
+    runs = []
+    for run in range(count):
+        print(f"{', '.join(cells)}: run {run + 1} of {count}", file=sys.stderr)
+        runs.append(measure())
+    for name in runs[0]:
+        values = [figures[name] for figures in runs]
+        print(f"| {' | '.join(cells)} | {name} | {number(statistics.median(values))} "
+              f"| {number(min(values))} to {number(max(values))} |", flush=True)
+
+
 def main() -> None:
     options = parse_options()
     print(f"{BINARIES}; baseline: {options.baseline}; peer: {options.peer}; load average {os.getloadavg()[0]:.1f}\n")
     print("| row | engine | value bytes | figure | median | range |\n|---|---|---|---|---|---|")
-    for row, engine, value_bytes in itertools.product(options.rows, options.engines, options.value_bytes):
-        scenario, runs = Scenario(options, engine, value_bytes), []
-        for run in range(options.runs):
-            print(f"{row}, {engine}, {value_bytes} bytes: run {run + 1} of {options.runs}", file=sys.stderr)
-            runs.append(ROWS[row](scenario))
-        for name in runs[0]:
-            values = [figures[name] for figures in runs]
-            print(f"| {row} | {engine} | {value_bytes} | {name} | {number(statistics.median(values))} "
-                  f"| {number(min(values))} to {number(max(values))} |", flush=True)
+    for row in options.rows:
+        if row in GROUP_ROWS:
+            print_rows((row, "lsm", "-"), options.runs, GROUP_ROWS[row])
+            continue
+        for engine, value_bytes in itertools.product(options.engines, options.value_bytes):
+            measure = functools.partial(ROWS[row], Scenario(options, engine, value_bytes))
+            print_rows((row, engine, str(value_bytes)), options.runs, measure)
 
 
 if __name__ == "__main__":

@@ -40,6 +40,8 @@ struct TraceDigest {
         case .retain(_, let floor):
             add(13)
             add(floor.rawValue)
+        case .sleep: add(14)
+        case .wake: add(15)
         case .timeoutNow:
             add(7)
         case .snapshotInstalled(_, let position):

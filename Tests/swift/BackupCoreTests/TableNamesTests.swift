@@ -39,11 +39,12 @@ import Testing
         #expect(archive.tables(at: nil).map(\.id) == [TableID(2), TableID(3)])
     }
 
-    @Test func transactionOptionsFollowTheTable() {
+    @Test func changedOptionsFollowTheTable() {
         var archive = Archive()
         var table = Self.table(1, "a")
         _ = archive.recordTables([table], at: Self.moment(100))
         (table.transactionScope, table.colocation) = (.shard, Colocation(set: 3))
+        (table.engine, table.replicas) = (.btree, 5)
         let isNew = [200, 300].map { archive.recordTables([table], at: Self.moment($0)) }
         #expect(isNew == [true, false])
         _ = archive.recordTables([], at: Self.moment(400))

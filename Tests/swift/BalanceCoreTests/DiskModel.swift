@@ -163,6 +163,7 @@ struct DiskModel: GoalSource {
     func obstacle(in group: GroupID, to goal: GoalName) -> String? { nil }
     func mayMove(_ shard: ShardID, for goal: GoalName) -> Bool { true }
     func division(of shard: ShardID) -> ShardDivision { ShardDivision() }
+    func sizeCuts(of shard: ShardID) -> [KeyProfile.Cut] { [] }
     func takesRelief(_ group: GroupID) -> Bool { true }
     func spare() -> NodeID? { nil }
     func describe(_ subject: TextSubject) -> String { "\(subject)" }

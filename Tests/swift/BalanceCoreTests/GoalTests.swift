@@ -79,6 +79,7 @@ private struct Bench: GoalSource {
     func keys(of shard: ShardID) -> KeyProfile { KeyProfile() }
     func obstacle(in group: GroupID, to goal: GoalName) -> String? { obstacles[group] }
     func mayMove(_ shard: ShardID, for goal: GoalName) -> Bool { true }
+    func sizeCuts(of shard: ShardID) -> [KeyProfile.Cut] { [] }
     func takesRelief(_ group: GroupID) -> Bool { true }
     func spare() -> NodeID? { spareNode }
     func describe(_ subject: TextSubject) -> String { "\(subject)" }

@@ -157,6 +157,7 @@ final class ModelCluster: GoalSource {
     func mayMove(_ shard: ShardID, for goal: GoalName) -> Bool { false }
     func sizedShards(in group: GroupID) -> [LoadedShard] { [] }
     func division(of shard: ShardID) -> ShardDivision { ShardDivision() }
+    func sizeCuts(of shard: ShardID) -> [KeyProfile.Cut] { [] }
     func takesRelief(_ group: GroupID) -> Bool { false }
     func spare() -> NodeID? { nil }
     func describe(_ subject: TextSubject) -> String { "" }

@@ -23,6 +23,16 @@ import Testing
         #expect(cluster.steps.isEmpty && cluster.balancer.overloads.isEmpty)
     }
 
+    @Test func aNodeThatReceivesLittleButAsksForMuchIsRelieved() {
+        let cluster = ModelCluster(nodes: 3)
+        cluster.measureCPU()
+        cluster.run(60, Traffic(rate: 6_000, writing: 0))
+        #expect(cluster.steps.isEmpty)
+        cluster.snapshot.nodes[0].demand = 1_000
+        cluster.run(60)
+        #expect(cluster.imbalance < 1.1)
+    }
+
     @Test func aNodeThatUsesMostOfASmallQuotaIsRelievedFully() {
         let cluster = ModelCluster(nodes: 6)
         cluster.measureCPU(limit: 50)

@@ -115,7 +115,7 @@ import Testing
                     252 * DiskModel.gibibyte / 100 * percent + others - model.data(on: node + 1)
             }
         }
-        #expect(model.moves.map(\.goal) == [.replicaCount, .replicaCount, .replicaCount])
+        #expect(model.moves.map(\.goal) == [.replicaCount, .replicaCount])
     }
 
     @Test func evenlyFullDisksAreLeftAlone() {
@@ -207,8 +207,9 @@ import Testing
 
     @Test func laterGoalsLeaveACrowdedDiskAlone() {
         var model = DiskModel(
-            disks: disks(760, 0),
-            groups: groups(on: 1, each: 1) + groups(on: 2, each: 128) + groups(on: 2, 2, each: 100))
+            disks: disks(760, 0, 0),
+            groups: groups(on: 1, each: 1) + groups(on: 2, each: 128)
+                + groups(on: 3, 3, 3, each: 97))
         #expect(!model.offers(.replicaCount).isEmpty && !model.offers(.groupBytes).isEmpty)
         model.run(seconds: 30)
         #expect(model.moves.isEmpty && model.offers(.groupBytes).isEmpty)
@@ -221,6 +222,7 @@ import Testing
         // A node with the weight 0 is emptied all the same.
         var snapshot = model.snapshot
         snapshot.nodes[1].replicaWeight = 0
+        snapshot.nodes[2].takesReplicas = false
         let emptying = model.balancer.planner(onRequest: snapshot)
         #expect(emptying.objection(to: .replica(GroupID(2), from: NodeID(2), to: NodeID(1))) == nil)
     }

@@ -4,6 +4,7 @@ import AdminAPI
 import BalanceCore
 import HealthCore
 import KVBase
+import ShardCore
 import TestKit
 import Testing
 
@@ -41,6 +42,17 @@ import Testing
             since: .origin, obstacle: obstacle)
         let text = Finding(overload, on: "node-1", now: .origin + .seconds(40)).text
         #expect(Golden.mismatch(text, name) == nil)
+    }
+
+    @Test(arguments: [(960, "exhausted quota"), (0, "run queue")] as [(UInt32, String)])
+    func anOverloadNamesWhatWithholdsCPU(throttled: UInt32, name: String) {
+        var vitals = NodeVitals(cpu: 30)
+        (vitals.waiting, vitals.throttled, vitals.quotaUse) = (900, throttled, throttled / 2)
+        let overload = Overload(
+            node: NodeLoad(id: NodeID(1), cost: 1, imbalance: 1_000), utilization: 960,
+            since: .origin, obstacle: .allNodesBusy)
+        let finding = Finding(overload, on: "node-1", vitals: vitals, now: .origin + .seconds(40))
+        #expect(Golden.mismatch(finding.text, name) == nil)
     }
 
     @Test(arguments: [true, false])

@@ -1,4 +1,4 @@
-// What limits the copies of a node: the cluster's `copy.rate`, and the clients of other nodes.
+// What limits the copies of a node: the cluster's `copy.rate`, and the clients of the leaders that it follows.
 
 import AdminAPI
 import KVBase
@@ -41,17 +41,29 @@ import Testing
         try waitForLimit(2 << 20)
     }
 
-    @Test func followersThrottleForTheClientsOfTheirLeader() throws {
+    @Test func theComparisonOfANewReplicaDoesNotCountAgainstTheCopyRate() throws {
+        let cluster = try TestCluster(groups: 1, nodeSettings: ["copy.rate": "8MiB"])
+        try ModelTable(cluster).fill(384, valueBytes: 64 << 10)
+        let began = cluster.simulation.wallClock
+        try cluster.complete(API.Replace(node: cluster.members().followers[0]))
+        // The copy takes 3 s, and a comparison at its rate would take as long again.
+        let elapsed = Nanoseconds(cluster.simulation.wallClock - began)
+        #expect(elapsed > .seconds(2) && elapsed < .seconds(5))
+    }
+
+    @Test func followersKnowThatClientsWaitForThem() throws {
         let cluster = try TestCluster(groups: 1)
         let traffic = try Traffic(on: ModelTable(cluster))
         let followers = try cluster.members().followers
-        try cluster.poll("throttled followers") {
-            limits(of: .repair, on: followers, in: cluster).allSatisfy { $0 <= 32 << 20 }
+        try cluster.poll("slower scans") {
+            limits(of: .scan, on: followers, in: cluster).allSatisfy { $0 == 16 << 20 }
         }
-        #expect(limits(of: .repair, on: ["node-4"], in: cluster) == [IOBudget.unlimited])
+        #expect(limits(of: .scan, on: ["node-4"], in: cluster) == [128 << 20])
+        #expect(
+            limits(of: .repair, on: followers, in: cluster).allSatisfy { $0 == IOBudget.unlimited })
         try traffic.finish()
-        try cluster.poll("unthrottled followers") {
-            limits(of: .repair, on: followers, in: cluster).allSatisfy { $0 == IOBudget.unlimited }
+        try cluster.poll("faster scans") {
+            limits(of: .scan, on: followers, in: cluster).allSatisfy { $0 == 128 << 20 }
         }
     }
 }

@@ -5,14 +5,14 @@ import ShardCore
 @testable import ControllerKit
 
 extension ClusterSimulation {
-    /// Gives each group one shard that is too large to be copied beside another.
-    func fillGroups() {
+    /// Gives each group one shard that is too large to be copied beside another. The shards have `bytes`, in turn.
+    func fillGroups(bytes: [UInt64] = [16 << 20]) {
         let splits = (1..<store.durable.groups.count).map { "\(100 + $0)" }
         request(900, ControllerSimulationTests.create("filling", splits: splits))
         run(for: .seconds(1))
-        for shard in store.durable.shards {
+        for (index, shard) in store.durable.shards.enumerated() {
             sizes[shard.id] = ShardReport(
-                shard: shard.id, epoch: shard.epoch, bytes: 16 << 20, records: 1)
+                shard: shard.id, epoch: shard.epoch, bytes: bytes[index % bytes.count], records: 1)
         }
         run(for: .seconds(1))
     }

@@ -10,7 +10,15 @@ import Testing
 @Suite(.simulation) struct DiskSpaceTests {
     /// Table `t` is in group 1, and each of its three disks has 3 GiB left for it.
     private func cluster(nodes: Int = 6, spares: Int = 0, zones: [String] = []) -> FillingCluster {
-        FillingCluster(nodes: nodes, spares: spares, zones: zones, room: 3 << 30)
+        undivided(FillingCluster(nodes: nodes, spares: spares, zones: zones, room: 3 << 30))
+    }
+
+    /// Keeps `split.large` from dividing the table because of its size alone.
+    private func undivided(_ cluster: FillingCluster) -> FillingCluster {
+        cluster.simulation.operate(901, .configure(name: "split.bytes", value: "1TiB"))
+        cluster.simulation.run(for: .milliseconds(100))
+        cluster.simulation.operate(902, .configure(name: "merge.bytes", value: "512GiB"))
+        return cluster
     }
 
     @Test func aGrowingTableLeavesBeforeItsDisksAreFull() {
@@ -65,9 +73,8 @@ import Testing
     }
 
     @Test func aGroupThatFitsNowhereGivesHalfAway() {
-        let cluster = FillingCluster(
-            nodes: 6, room: 3 << 30, records: 300 << 30, elsewhere: 400 << 30)
-        cluster.simulation.operate(1, .configure(name: "split.bytes", value: "1TiB"))
+        let cluster = undivided(
+            FillingCluster(nodes: 6, room: 3 << 30, records: 300 << 30, elsewhere: 400 << 30))
         cluster.run(seconds: 60, growth: 32 << 20)
         #expect(
             cluster.operations == ["rebalance split done"], "\(cluster.simulation.log.suffix(5))")

@@ -114,6 +114,18 @@ import Testing
         #expect(try mayMoveAReplica(), "\(Base.steps(simulation))")
     }
 
+    @Test func aModerateLoadIsNotBalancedByCopiesDuringARepair() throws {
+        let simulation = stalledSpare()
+        func sustain() throws -> Nanoseconds {
+            BalanceInput(try #require(simulation.controller).records, scope: .everything).snapshot
+                .policy.rebalanceSustain
+        }
+        #expect(try sustain() < .seconds(3_600))
+        simulation.crash(node: 1)
+        simulation.run(for: .seconds(14))
+        #expect(try sustain() > .seconds(86_400))
+    }
+
     /// Disks of 1 TiB, and 600 GiB in the only shard of group 1.
     private func largeGroup(mode: String) -> ClusterSimulation {
         var options = Base.options()
@@ -155,9 +167,54 @@ import Testing
         #expect(Base.steps(simulation) == [.cancelled])
     }
 
+    /// Shard 1 has 48 records of `bytes`. Nothing moves for balance.
+    private func oneFullGroup(nodes: Int, bytes: UInt64, _ settings: [String: String] = [:])
+        -> ClusterSimulation
+    {
+        let simulation = Base.cluster(seed: 2, Base.options(nodes: nodes))
+        let all = settings.merging(["rebalance": "off", "split.quiet": "1s"]) { own, _ in own }
+        for (index, (name, value)) in all.sorted(by: <).enumerated() {
+            simulation.operate(UInt64(1 + index), .configure(name: name, value: value))
+        }
+        for index in simulation.nodes.indices { simulation.faults[index].freeBytes = 1_000 << 30 }
+        simulation.run(for: .seconds(1))
+        simulation.traffic = .even(48, bytes: bytes)
+        simulation.run(for: .seconds(130))
+        return simulation
+    }
+
+    @Test func aNodesDataIsDividedAmongGroupsWithoutACopy() {
+        let simulation = oneFullGroup(nodes: 7, bytes: 1 << 30)
+        let durable = simulation.store.durable
+        let sizes = durable.groups.map { simulation.bytes(of: $0.group.id) }.filter { $0 > 0 }
+        #expect(sizes == Array(repeating: 12 << 30, count: 4), "\(simulation.log.suffix(10))")
+        #expect(durable.operations.allSatisfy { $0.step == .done && $0.work?.isHandover == true })
+    }
+
+    @Test(arguments: [(4, 1 << 30, "auto"), (7, 32 << 20, "auto"), (7, 1 << 30, "propose")])
+    func aGroupStaysWholeIfItIsSmallOrHasNoOtherDisksOrNeedsApproval(
+        nodes: Int, bytes: Int, mode: String
+    ) {
+        let simulation = oneFullGroup(nodes: nodes, bytes: UInt64(bytes), ["split.large": mode])
+        #expect(Base.steps(simulation).isEmpty)
+    }
+
+    @Test func aTailGetsANewGroupWhenAllGroupsHaveTheirPartOfTheData() throws {
+        var options = Base.options(nodes: 6, spares: 2)
+        (options.settings.groupsInitial, options.settings.allowsHandovers) = (1, false)
+        let simulation = orderedWrites(counts: [21], options)
+        let durable = simulation.store.durable
+        #expect(Base.steps(simulation) == [.done], "\(simulation.log.suffix(10))")
+        #expect(simulation.bytes(of: GroupID(1)) == 20 << 30)
+        let nodes = durable.groups.flatMap(\.group.placements).map(\.node)
+        #expect(Set(nodes).count == 6 && durable.nodes.count(where: \.isSpare) == 2)
+    }
+
     /// Shard 1 is written in key order. It has 20 records of 1 GiB at first, and then each of `counts`.
-    private func orderedWrites(counts: [Int], mode: String = "auto") -> ClusterSimulation {
-        let simulation = Base.cluster(seed: 2)
+    private func orderedWrites(
+        counts: [Int], mode: String = "auto", _ options: ClusterSimulation.Options = Base.options()
+    ) -> ClusterSimulation {
+        let simulation = Base.cluster(seed: 2, options)
         simulation.operate(1, .configure(name: "split.large", value: mode))
         for index in simulation.nodes.indices { simulation.faults[index].freeBytes = 1_000 << 30 }
         simulation.run(for: .seconds(1))

@@ -87,6 +87,19 @@ import Testing
         #expect(simulation.store.durable.shards.count > 1, why(simulation))
     }
 
+    @Test(arguments: [false, true]) func aNodeThatIsDeniedCPUIsBusy(isQuotaVisible: Bool) {
+        var (traffic, vitals) = (
+            SimulatedTraffic.even(96, rate: 100, bytes: 1 << 20), NodeVitals(cpu: 50)
+        )
+        if isQuotaVisible { vitals.throttled = 950 } else { vitals.waiting = 900 }
+        traffic.vitals = vitals
+        let simulation = upgraded(traffic)
+        ask(simulation, .configure(name: "balance.cpu.percent", value: "default"))
+        simulation.run(for: .seconds(40))
+        #expect(simulation.store.durable.shards.count > 1, why(simulation))
+        #expect(simulation.controller?.overloads.isEmpty == false, why(simulation))
+    }
+
     @Test func byDefaultOnlyAShortageOfCPUOrAnOperatorMovesData() {
         var traffic = SimulatedTraffic.even(96, rate: 100, bytes: 1 << 20)
         traffic.vitals = NodeVitals(cpu: 100)

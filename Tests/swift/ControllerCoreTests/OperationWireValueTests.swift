@@ -28,6 +28,7 @@ import Testing
             (.swapTables, 19, "swapTables"),
             (.verifyTables, 20, "verifyTables"),
             (.decommission, 21, "decommission"),
+            (.alterTables, 22, "alterTables"),
         ]
         check(released)
     }

@@ -639,9 +639,7 @@ import Testing
         simulation.run(for: .seconds(30))
         simulation.operate(12, .configure(name: "repair", value: "auto"))
         simulation.run(for: .seconds(90))
-        // A single node reaches its share of replicas before the last of the four groups.
-        let left = absent.count == 1 ? 1 : 0
-        #expect(try groupsInTwoZones() == left, "\(simulation.store.durable.decisions.map(\.text))")
+        #expect(try groupsInTwoZones() == 0, "\(simulation.store.durable.decisions.map(\.text))")
         let settled = simulation.store.durable.groups.flatMap(\.others)
         #expect(!settled.isEmpty)
         simulation.run(for: .seconds(30))

@@ -172,6 +172,33 @@ import Testing
         #expect(counts.sorted() == [0, 0, lost], "\(operations(simulation))")
     }
 
+    @Test func theLargestGroupIsRepairedFirstAndThenTheSmallest() {
+        let simulation = cluster(seed: 27, nodes: 3, spares: 1) {
+            ($0.settings.groupsInitial, $0.disks) = (4, ["/a"])
+        }
+        simulation.fillGroups(bytes: [30 << 20, 20 << 20, 40 << 20, 10 << 20])
+        simulation.crash(node: 0)
+        simulation.run(for: .seconds(15)) { !repairs(simulation).isEmpty }
+        #expect(repairs(simulation).map(\.group) == [GroupID(3)])
+        let damages = (1...4).map {
+            Repair.Damage(need: .lost, group: GroupID($0), old: .nowhere, reason: "")
+        }
+        let order = Repair.History().byUrgency(damages) { [30, 20, 40, 10][Int($0.rawValue) - 1] }
+        #expect(order.map(\.group.rawValue) == [3, 4, 2, 1])
+    }
+
+    @Test(arguments: [(2, 1), (4, 2)])
+    func aSecondSpareShortensOnlyALongQueue(groups: Int, targets: Int) {
+        let simulation = cluster(seed: 28, nodes: 3, spares: 2) {
+            ($0.settings.groupsInitial, $0.disks) = (groups, ["/a"])
+        }
+        simulation.fillGroups()
+        simulation.crash(node: 0)
+        simulation.run(for: .seconds(20))
+        #expect(placed(simulation, on: 0) == [])
+        #expect(Set(repairs(simulation).map(\.new.node)).count == targets, "\(why(simulation))")
+    }
+
     @Test func aBusyDiskIsNoReasonToLeaveTheZone() {
         let simulation = cluster(seed: 22, nodes: 6, zones: ["a", "b", "c", "a", "b", "c"]) {
             ($0.settings.groupsInitial, $0.disks) = (8, ["/a"])

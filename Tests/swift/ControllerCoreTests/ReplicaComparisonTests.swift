@@ -52,6 +52,11 @@ private struct Comparison {
     }
 
     var outvoted: [UInt32] { cluster.verdicts.outvoted.elements.map(\.replica.rawValue) }
+
+    /// Those of tables 1 and 2 for which the new replica is no witness.
+    var unconfirmedTables: [UInt32] {
+        [1, 2].filter { cluster.verdicts.isUnconfirmed(record.new.replica, for: TableID($0)) }
+    }
 }
 
 @Suite struct CopyComparisonTests {
@@ -82,12 +87,32 @@ private struct Comparison {
             steps.append(run.advance())
         }
         #expect(steps == [nil, nil, nil, .swapping])
-        #expect(run.cluster.verdicts.isUnconfirmed(ReplicaID(14)))
+        #expect(run.unconfirmedTables == [1, 2])
     }
 
-    @Test func anUnconfirmedCopyDoesNotVoteBesideItsSource() throws {
+    @Test func aMovingShardLeavesOnlyItsTableUnconfirmed() throws {
         var run = try Comparison()
-        run.add(.unconfirmed(ReplicaID(12)), next: 1)
+        let work = ShardWork(
+            table: TableID(1), shard: ShardID(1), moving: ShardID(1), source: GroupID(1),
+            target: GroupID(2))
+        let move = OperationRecord(
+            id: OperationID(6), kind: .move, step: .copying, group: GroupID(1), work: work)
+        run.cluster.operations = Operations([move], next: 8, now: run.now)
+        let next = run.advance()
+        #expect(next == .swapping && run.unconfirmedTables == [1])
+    }
+
+    @Test func aCopyVotesOnTheTablesThatWereCompared() throws {
+        var run = try Comparison()
+        run.add(.unconfirmed(ReplicaID(12), .only([TableID(2)])), next: 1)
+        let next = run.report([7, 7, 8, 7])
+        #expect(next == .swapping && run.outvoted == [13])
+    }
+
+    @Test(arguments: [.all, .only([TableID(1)])] as [UnconfirmedTables])
+    func anUnconfirmedCopyDoesNotVoteBesideItsSource(tables: UnconfirmedTables) throws {
+        var run = try Comparison()
+        run.add(.unconfirmed(ReplicaID(12), tables), next: 1)
         let next = run.report([8, 8, 7, 8])
         #expect(next == nil && run.outvoted == [] && run.machine.comparison.isDisputed)
     }
@@ -111,7 +136,7 @@ private struct Comparison {
         var run = try Comparison()
         run.cluster.stop(2, 3)
         let next = run.report([7, 0, 0, 7])
-        #expect(next == .swapping && run.cluster.verdicts.isUnconfirmed(ReplicaID(14)))
+        #expect(next == .swapping && run.unconfirmedTables == [1, 2])
     }
 
     @Test(arguments: [(7, true), (8, false)] as [(UInt32, Bool)])
@@ -156,19 +181,96 @@ private struct Comparison {
         #expect(simulation.violations == [])
     }
 
-    @Test func aCopyStaysUnconfirmedThroughAFailoverUntilAVerification() throws {
-        let simulation = ShardOperationTests.cluster(
-            seed: 3, ShardOperationTests.options(spares: 2))
-        let copy = try #require(Self.placements(simulation).first?.replica)
-        simulation.controller?.records.record(.unconfirmed(copy), in: GroupID(1))
+    /// A move would copy one replica's records, and then delete those of the others.
+    @Test(
+        arguments: [
+            .move(ShardID(1), to: .group(GroupID(2))), .merge(ShardID(1)),
+            .split(SplitRequest(table: "t", at: Bytes("f".utf8), to: nil)),
+        ] as [OperationRequest])
+    func aDisputedShardStaysAsItIs(request: OperationRequest) throws {
+        let simulation = ShardOperationTests.cluster(seed: 3)
+        let (before, replicas) = (
+            ShardOperationTests.shards(simulation), Self.placements(simulation).map(\.replica)
+        )
+        simulation.controller?.records.record(
+            .disputed(ShardID(1), among: replicas), in: GroupID(1))
+        simulation.operate(1, request)
+        simulation.run(for: .seconds(3))
+        #expect(ShardOperationTests.failure(simulation, 1).contains("RK042"))
+        #expect(ShardOperationTests.shards(simulation) == before)
+
+        simulation.controller?.records.record(.decided(ShardID(1), outvoted: []), in: GroupID(1))
+        simulation.operate(2, request)
+        simulation.run(for: .seconds(3))
+        #expect(ShardOperationTests.steps(simulation) == [.done])
+    }
+
+    @Test(arguments: [true, false])
+    func aMoveThatHasNotBegunWaitsWhileItsSourceIsInDoubt(isDisputed: Bool) throws {
+        let simulation = ShardOperationTests.cluster(seed: 3)
+        var cluster = try #require(simulation.controller?.records)
+        let work = ShardWork(
+            table: try #require(cluster.shards[ShardID(1)]).table, shard: ShardID(1),
+            moving: ShardID(1),
+            source: GroupID(1), target: GroupID(2))
+        let move = OperationRecord(kind: .move, step: .forming, group: GroupID(1), work: work)
+        #expect(MoveLimits(cluster: cluster).obstacle(to: move, work) == nil)
+
+        let placements = Self.placements(simulation)
+        let leaders = placements.filter { $0.node == simulation.leader(of: GroupID(1)) }
+        cluster.record(
+            isDisputed
+                ? .disputed(ShardID(1), among: placements.map(\.replica))
+                : .decided(ShardID(1), outvoted: leaders.map(\.replica)), in: GroupID(1))
+        let obstacle = MoveLimits(cluster: cluster).obstacle(to: move, work) ?? ""
+        #expect(obstacle.contains("RK042"))
+    }
+
+    @Test func aDisputeIsStoredUntilItIsDecided() throws {
+        let simulation = ShardOperationTests.cluster(seed: 3)
+        let replicas = Self.placements(simulation).map(\.replica)
+        simulation.controller?.records.record(
+            .disputed(ShardID(1), among: replicas), in: GroupID(1))
+        let dispute = try #require(simulation.controller?.records.verdicts.disputes[ShardID(1)])
         simulation.run(for: .seconds(1))
         simulation.crashController()
         simulation.run(for: .seconds(4))
-        #expect(simulation.controller?.records.verdicts.isUnconfirmed(copy) == true)
+        let restored = simulation.controller?.records.verdicts.disputes[ShardID(1)]
+        #expect(restored == dispute)
+
+        simulation.controller?.records.record(.decided(ShardID(1), outvoted: []), in: GroupID(1))
+        simulation.run(for: .seconds(1))
+        #expect(simulation.store.durable.disputes.isEmpty)
+    }
+
+    @Test func balancingLeavesAGroupWithADisputeAlone() throws {
+        let simulation = ShardOperationTests.cluster(seed: 3)
+        var cluster = try #require(simulation.controller?.records)
+        let replicas = Self.placements(simulation).map(\.replica)
+        cluster.record(.disputed(ShardID(1), among: replicas), in: GroupID(1))
+        let blocked = cluster.groups.elements.filter { cluster.obstacle(in: $0) != nil }
+        #expect(blocked.map(\.record.id) == [GroupID(1)])
+    }
+
+    @Test(arguments: [.all, .only([TableID(1), TableID(3)])] as [UnconfirmedTables])
+    func aCopyStaysUnconfirmedThroughAFailoverUntilAVerification(tables: UnconfirmedTables) throws {
+        let simulation = ShardOperationTests.cluster(
+            seed: 3, ShardOperationTests.options(spares: 2))
+        let copy = try #require(Self.placements(simulation).first?.replica)
+        func unconfirmed() -> [TableID] {
+            [1, 2, 3].map { TableID($0) }.filter {
+                simulation.controller?.records.verdicts.isUnconfirmed(copy, for: $0) == true
+            }
+        }
+        simulation.controller?.records.record(.unconfirmed(copy, tables), in: GroupID(1))
+        simulation.run(for: .seconds(1))
+        simulation.crashController()
+        simulation.run(for: .seconds(4))
+        #expect(unconfirmed().map(\.rawValue) == (tables == .all ? [1, 2, 3] : [1, 3]))
 
         simulation.operate(1, .configure(name: "verify.period", value: "20s"))
         simulation.run(for: .seconds(30))
-        #expect(simulation.controller?.records.verdicts.isUnconfirmed(copy) == false)
+        #expect(unconfirmed().isEmpty)
         #expect(simulation.store.durable.copies.isEmpty)
     }
 

@@ -30,6 +30,26 @@ import Testing
             }, reservedPercent: 5)
     }
 
+    @Test func theGroupsOfANodeHaveDifferentMembers() {
+        var placer = Self.places(Array(repeating: ("", false, [Self.disk(free: 500)]), count: 9))
+        let groups = (0..<24).map { _ in placer.form(count: 3, space: .any).map(\.node) }
+        for site in placer.sites.elements {
+            let peers = groups.filter { $0.contains(site.node) }.joined().filter { $0 != site.node }
+            #expect(site.replicas == 8 && Set(peers).count >= 5, "\(groups)")
+        }
+    }
+
+    @Test func aSecondSpareIsNotSpentBecauseTheHeirSharesAZone() {
+        let placer = Self.places(
+            [("a", false), ("a", false), ("b", true), ("c", false)].map {
+                ($0, $1, [Self.disk(free: 500)])
+            })
+        var wish = Wish(group: GroupID(1), preference: .standIn, beside: [NodeID(1)])
+        #expect(placer.best(for: wish).place?.node == NodeID(3))
+        wish.heir = NodeID(2)
+        #expect(placer.best(for: wish).place?.node == NodeID(4))
+    }
+
     /// A plan holds longer than a moment.
     @Test func aFewBytesMoreOrLessChangeNoChoice() {
         func chosen(_ free: [UInt64]) -> [NodeID] {

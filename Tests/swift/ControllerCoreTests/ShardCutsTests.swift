@@ -60,4 +60,15 @@ import Testing
             load(spread(("a", 200), ("b", 400), ("c", 600), ("d", 800), ("z", 990))), size)
         #expect(profile.cuts.map(\.bytesBelow) == [100, 200, 300, 600, 1_000])
     }
+
+    @Test func cutsBySizeNeedNoRequests() {
+        let size = ShardReport(
+            shard: ShardID(1), epoch: Epoch(1), bytes: 900, records: 9, middle: [5],
+            spread: KeySpread([.init(key: [1], below: 0), .init(key: [3], below: 250)]))
+        let found = cuts(.range, from: [1]).bySize(size, nil)
+        #expect(found.map(\.key) == [[3], [5]] && found.map(\.bytesBelow) == [250, 500])
+        let hashed = cuts(.hash(virtualRanges: 16), from: [0, 8]).bySize(size, nil)
+        #expect(hashed.map(\.key) == (9...15 as ClosedRange<UInt8>).map { [0, $0] })
+        #expect(hashed.map(\.bytesBelow) == (1...7).map { $0 * 125 })
+    }
 }

@@ -28,6 +28,7 @@ struct TableOperationBench: TableRestoreCluster, TableSwapCluster, QuorumRecover
     var tables: Tables
     var shards: Shards
     var operations = Operations([], next: 6, now: .origin)
+    let verdicts = ReplicaVerdicts()
     var comparison = DigestComparison.waits("no digest received yet")
     var backedUpLogs: [BackedUpLog] = []
     var backedUpIndex = LogIndex.none

@@ -19,7 +19,10 @@ private struct UnlistedArgument: Codable {
 }
 
 @Suite struct ArgumentLimitTests {
-    private func text(_ count: Int) -> JSONValue { .string(String(repeating: "a", count: count)) }
+    private func text(_ count: Int) -> JSONValue {
+        .string(
+            String(decoding: [UInt8](repeating: UInt8(ascii: "a"), count: count), as: UTF8.self))
+    }
 
     /// For each string and list that the published schema describes, a value in which only that exceeds its limit.
     private func oversized(_ schema: JSONValue) throws -> [JSONValue] {

@@ -8,11 +8,6 @@ import RESP
 import ShardCore
 import Testing
 
-/// Commands are separated by commas, and words by spaces.
-func commands(_ script: String) -> [[String]] {
-    script.split(separator: ",").map { $0.split(separator: " ").map(String.init) }
-}
-
 /// A write of this value fits no inline hash.
 let largestValue = String(repeating: "v", count: Limits.valueBytesMax)
 

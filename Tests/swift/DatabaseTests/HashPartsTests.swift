@@ -29,17 +29,18 @@ import Testing
         func run(_ head: String) throws -> [String] {
             let command = commands(head)[0] + ["FIELDS", "61", "none"] + Self.names
             let reply = try cluster.pipeline([command], on: cluster.connect())[0]
-            return reply.elements?.map { $0.brief.replacing(Self.value, with: "") } ?? [reply.brief]
+            return reply.elements?.map(\.brief) ?? [reply.brief]
         }
+        let values = ["nil"] + Self.names.map { $0 + Self.value }
         func each(_ reply: String) -> [String] { ["-2"] + Self.names.map { _ in reply } }
         #expect(try run("HEXPIREAT h:1 4000000000 NX") == each("1"))
         #expect(try run("HPERSIST h:1") == each("1"))
-        #expect(try run("HGETEX h:1 EXAT 5000000000") == ["nil"] + Self.names)
+        #expect(try run("HGETEX h:1 EXAT 5000000000") == values)
         #expect(try run("HEXPIRETIME h:1") == each("5000000000"))
         let set = ["HSETEX", "h:1", "EXAT", "6000000000", "FIELDS", "60"] + Self.pairs
         #expect(try cluster.pipeline([set], on: cluster.connect()) == [.integer(1)])
         #expect(try run("HEXPIRETIME h:1") == each("6000000000"))
-        #expect(try run("HGETDEL h:1") == ["nil"] + Self.names)
+        #expect(try run("HGETDEL h:1") == values)
         try cluster.expect("HLEN h:1", "0")
     }
 

@@ -26,7 +26,7 @@ import Testing
         for router in cluster.routers { router.crash() }
         controller.crash()
         controller.restart()
-        try cluster.wait("the finding", timeout: .seconds(60)) { hasFinding() }
+        try cluster.waitUntilResolved(timeout: .seconds(60)) { hasFinding() ? nil : "no finding" }
         #expect(!hasFinding(["tables": "_keys"]))
         // The other router stays down, which must not change the default behaviour.
         cluster.routers[0].restart()

@@ -32,6 +32,7 @@ import Testing
             groups: [], shards: [],
             heat: [ShardHeat(shard: ShardID(1), heat: Heat(reads: 1))])
         copy.members[0].heartbeat.load?.vitals = NodeVitals()
+        copy.members[0].heartbeat.load?.vitals?.waiting = 1
         copy.members[0].heartbeat.load?.timings = LoadTimings()
         copy.members[0].heartbeat.load?.blockedGroups = [GroupID(1)]
         copy.members[0].heartbeat.backup = BackupReport()

@@ -5,82 +5,7 @@ import Testing
 
 private let mebibyte: UInt64 = 1 << 20
 
-@Suite struct IORateControllerTests {
-    @Test func thePaceFallsToTheFloorAndRisesAgain() {
-        var rateLimiter = IORateController()
-        func adjust(_ strains: UInt32...) {
-            for strain in strains { rateLimiter.observe(strain: strain) }
-            rateLimiter.adjust(used: rateLimiter.rate)
-        }
-        rateLimiter.observe(strain: 50)
-        #expect(rateLimiter.rate == IORateController.cautious)
-        for _ in 0..<10 { adjust(50) }
-        for _ in 0..<10 where rateLimiter.rate > IORateController.floor {
-            let last = rateLimiter.rate
-            adjust(300)
-            #expect(rateLimiter.rate < last)
-        }
-        #expect(rateLimiter.rate == IORateController.floor)
-        // Just below the bound it stays; below that it rises a little at a time.
-        adjust(90)
-        #expect(rateLimiter.rate == IORateController.floor)
-        adjust(70)
-        #expect(rateLimiter.rate == IORateController.floor / 8 * 9)
-        adjust(0)
-        #expect(rateLimiter.rate == 18 * mebibyte)
-        // One bad moment between two changes counts.
-        adjust(200, 10)
-        #expect(rateLimiter.rate < 11 * mebibyte)
-    }
-
-    /// The rates of two minutes in which the work uses all that it may. Strain follows the rate a second late.
-    private func rates(strain: (_ rate: UInt64, _ step: Int) -> UInt32) -> [UInt64] {
-        var rateLimiter = IORateController()
-        rateLimiter.observe(strain: 1)
-        var rates = [rateLimiter.rate, rateLimiter.rate]
-        for step in 0..<240 {
-            rateLimiter.observe(strain: strain(rates.suffix(2).max() ?? 0, step))
-            rateLimiter.adjust(used: rateLimiter.rate)
-            rates.append(rateLimiter.rate)
-        }
-        return Array(rates.dropFirst(10))
-    }
-
-    @Test func aCopyThatSlowsClientsStaysBelowTheRateThatHurts() {
-        let rates = rates { rate, _ in rate > 10 * mebibyte ? 300 : 40 }
-        #expect(rates.allSatisfy { $0 < 12 * mebibyte })
-        #expect(rates.count { $0 > 10 * mebibyte } < rates.count / 5)
-    }
-
-    /// One second of strain in every `period` adjustments, whatever the rate.
-    @Test(arguments: [2, 3, 5, 7]) func latencyWithAnotherCauseDoesNotPinACopy(period: Int) {
-        let rates = rates { _, step in step % period < 2 ? 300 : 40 }
-        #expect(rates.reduce(0, +) / UInt64(rates.count) > 11 * mebibyte)
-    }
-
-    @Test func strainWithoutBackgroundWorkLeavesTheNextCopyAModerateRate() {
-        var rateLimiter = IORateController()
-        for _ in 0..<10 {
-            rateLimiter.observe(strain: 300)
-            rateLimiter.adjust(used: 0)
-        }
-        #expect(rateLimiter.rate == IORateController.moderate)
-        rateLimiter.observe(strain: 300)
-        rateLimiter.adjust(used: rateLimiter.rate)
-        #expect(rateLimiter.rate < IORateController.moderate)
-    }
-
-    @Test func anUnusedRateDoesNotGrowBesideClients() {
-        var rateLimiter = IORateController()
-        for _ in 0..<100 {
-            rateLimiter.observe(strain: 10)
-            rateLimiter.adjust(used: 0)
-        }
-        #expect(rateLimiter.rate == IORateController.cautious)
-        rateLimiter.adjust(used: 0)
-        #expect(rateLimiter.rate == IOBudget.unlimited)
-    }
-}
+private let scarce = IOBudget.Pressure.scarce(share: TimeShare.guaranteed)
 
 @Suite struct IOBudgetTests {
     private final class Disk {
@@ -92,17 +17,16 @@ private let mebibyte: UInt64 = 1 << 20
         /// Each class uses every grant in full. Returns their bytes per second.
         @discardableResult
         func run(
-            _ kinds: [IOClass], seconds: UInt64 = 10, strain: UInt32 = 0, peer: PeerLoad? = nil,
-            serves: Bool = false, recordBytes: Int = .max
+            _ kinds: [IOClass], seconds: UInt64 = 10, pressure: IOBudget.Pressure = .none,
+            peer: PeerLimit? = nil, step: IOStep = .budgeted
         ) -> [UInt64] {
             var totals = kinds.map { _ in UInt64(0) }
-            for step in 0..<seconds * 100 {
-                if step % 25 == 0 { budget.advance(strain: strain, now: now) }
+            for tick in 0..<seconds * 100 {
+                if tick % 25 == 0 { budget.advance(pressure, now: now) }
                 for (index, kind) in kinds.enumerated() {
                     guard let grant = budget.grant(kind, now: now) else { continue }
-                    if serves { budget.didServe(bytes: grant.bytes) }
                     budget.charge(
-                        kind, bytes: grant.bytes, records: grant.bytes / recordBytes, peer: peer,
+                        kind, bytes: grant.bytes, peer: peer, step: step,
                         now: now)
                     totals[index] += UInt64(grant.bytes)
                 }
@@ -127,36 +51,37 @@ private let mebibyte: UInt64 = 1 << 20
         }
     }
 
-    @Test(arguments: [false, true]) func strainAtEitherEndSlowsAMoveUntilItEnds(isRemote: Bool) {
-        let disk = Disk(limit: 64 * mebibyte)
-        func run(_ strain: UInt32) -> UInt64 {
-            let peer = PeerLoad(strain: isRemote ? strain : 0)
-            return disk.run([.move], strain: isRemote ? 0 : strain, peer: peer)[0]
-        }
-        _ = run(300)
-        #expect((IORateController.floor...IORateController.moderate).contains(run(300)))
-        #expect(disk.budget.isThrottled(.move))
-        // A chunk on the event loop lasts less than 20 ms.
+    @Test func clientsLowerOnlyTheRatesOfWorkWhoseTimeIsNotMeasured() {
+        let disk = Disk()
+        disk.run([], pressure: .clients)
         #expect(
-            UInt64(IOGrant(rate: IORateController.floor).chunkBytes) < IORateController.floor / 50)
-        for _ in 0..<2 { _ = run(10) }
-        #expect(isNear(run(10), 64 * mebibyte) && !disk.budget.isThrottled(.move))
+            [IOClass.repair, .verify, .move, .backup].allSatisfy {
+                disk.budget.rate(of: $0) == IOBudget.unlimited
+            })
+        #expect(
+            isNear(disk.run([.move], pressure: .clients, step: .onLoop)[0], IOBudget.loopRateMax))
+        let rate = IOBudget.ratePerCore * TimeShare.guaranteed / 1_000
+        #expect(isNear(disk.run([.move], pressure: scarce, step: .onLoop)[0], rate))
+        #expect(isNear(disk.run([.backup], pressure: scarce)[0], rate))
+        #expect(isNear(disk.budget.rate(of: .move), IOBudget.unlimited))
+        // A chunk on the event loop lasts less than 20 ms.
+        #expect(UInt64(IOGrant(rate: rate).chunkBytes) < rate / 50)
     }
 
-    /// A gibibyte within 43 s, unless operators allow less; and they cannot allow next to nothing.
-    @Test(arguments: zip([16_384, 64, 10, 1] as [UInt64], [24, 24, 10, 8] as [UInt64]))
+    /// Operators cannot allow next to nothing.
+    @Test(arguments: zip([10, 1] as [UInt64], [8, 8] as [UInt64]))
     func aGroupIsNotKeptWaiting(limit: UInt64, least: UInt64) {
         let disk = Disk(limit: limit * mebibyte)
         for _ in 0..<10 {
-            disk.run(IOClass.allCases, seconds: 1, strain: 500)
-            #expect(disk.budget.rate(of: .repair) == least * mebibyte)
+            disk.run(IOClass.allCases, seconds: 1, pressure: scarce)
+            #expect((least...max(least, limit)).contains(disk.budget.rate(of: .repair) / mebibyte))
         }
     }
 
     @Test func aLimitBelowTheFloorHolds() {
         let disk = Disk(limit: 100_000)
-        for strain in [0, 100, 200] as [UInt32] {
-            #expect(isNear(disk.run([.move], strain: strain)[0], 100_000))
+        for pressure in [.none, .clients, scarce] {
+            #expect(isNear(disk.run([.move], pressure: pressure)[0], 100_000))
             #expect(disk.budget.rate(of: .move) == 100_000 && !disk.budget.isThrottled(.move))
         }
         let before = disk.budget.readyAt(.move)
@@ -166,8 +91,8 @@ private let mebibyte: UInt64 = 1 << 20
 
     @Test func theLowerLimitOfBothEndsHolds() {
         let disk = Disk(limit: 2 * mebibyte)
-        #expect(isNear(disk.run([.move], peer: PeerLoad(limit: mebibyte))[0], mebibyte))
-        #expect(isNear(disk.run([.move], peer: PeerLoad())[0], 2 * mebibyte))
+        #expect(isNear(disk.run([.move], peer: PeerLimit(mebibyte))[0], mebibyte))
+        #expect(isNear(disk.run([.move], peer: PeerLimit())[0], 2 * mebibyte))
         #expect(disk.budget.servedBytesMax(.move) == 128 << 10)
     }
 
@@ -181,26 +106,20 @@ private let mebibyte: UInt64 = 1 << 20
         #expect(disk.budget.rate(of: .move) == 64 * mebibyte)
     }
 
-    @Test(arguments: [0, 500] as [UInt32]) func repairGoesFirstAndNoClassStarves(strain: UInt32) {
+    @Test(arguments: [.none, scarce]) func repairGoesFirstAndNoClassStarves(
+        pressure: IOBudget.Pressure
+    ) {
         let disk = Disk()
-        disk.run(IOClass.allCases, strain: strain)
-        let rates = disk.run(IOClass.allCases, strain: strain)
+        disk.run(IOClass.allCases, pressure: pressure)
+        let rates = disk.run(IOClass.allCases, pressure: pressure)
         #expect(rates.allSatisfy { $0 > 100_000 })
         #expect(rates[IOClass.repair.rawValue] > 3 * rates[IOClass.move.rawValue])
     }
 
-    @Test func eachClassHasItsFloor() {
-        let disk = Disk()
-        disk.run([], strain: 500)
-        let floors = IOClass.allCases.map { disk.budget.rate(of: $0) >> 20 }
-        #expect(floors == [24, 32, 16, 1, 16, 16, 50])
-    }
-
     @Test func theScrubRunsAtItsRateOrAQuarterOfIt() {
         let disk = Disk(limit: 8 * mebibyte)
-        for (strain, rate) in [(0, 200), (100, 200), (101, 50)] as [(UInt32, UInt64)] {
-            #expect(isNear(disk.run([.scrub], strain: strain)[0], rate * mebibyte))
-            #expect(!disk.budget.disturbsClients)
+        for pressure in [.none, .clients, scarce] {
+            #expect(isNear(disk.run([.scrub], pressure: pressure)[0], 200 * mebibyte))
         }
         disk.run([.scrub, .move], seconds: 2)
         let rates = disk.run([.scrub, .move])
@@ -211,7 +130,7 @@ private let mebibyte: UInt64 = 1 << 20
         let disk = Disk(limit: mebibyte)
         let written = SweepWork(bytes: 50_000 * recordBytes, removals: 50_000)
         disk.budget.observe(expiringWrites: written)
-        let rates = disk.run([.scan, .expiry, .repair], strain: 500)
+        let rates = disk.run([.scan, .expiry, .repair], pressure: scarce)
         #expect(rates[0] > written.bytes * 3 / 2 && rates[1] > written.cost * 3 / 2)
         disk.budget.observe(expiringWrites: SweepWork())
         #expect(disk.budget.rate(of: .expiry) <= 16 * mebibyte)
@@ -221,7 +140,7 @@ private let mebibyte: UInt64 = 1 << 20
         let disk = Disk(limit: 8 * mebibyte)
         disk.run([], seconds: 1)
         disk.budget.didCatchUp(bytes: 100 << 20)
-        disk.budget.advance(strain: 0, now: disk.now)
+        disk.budget.advance(.none, now: disk.now)
         #expect(disk.budget.rate(of: .move) == mebibyte && disk.grant(.repair) != nil)
         disk.run([], seconds: 1)
         #expect(disk.budget.rate(of: .move) == 8 * mebibyte)
@@ -240,49 +159,6 @@ private let mebibyte: UInt64 = 1 << 20
         #expect(disk.grant(.move)?.bytes == 64 << 10)
     }
 
-    @Test(arguments: [0, 500] as [UInt32]) func smallRecordsCostMoreOnlyBesideClients(
-        strain: UInt32
-    ) {
-        let waits = [0, 100_000].map { records in
-            let disk = Disk(limit: 16 * mebibyte)
-            disk.run([], strain: strain)
-            disk.budget.charge(.move, bytes: 8 << 20, records: records, peer: nil, now: disk.now)
-            return disk.budget.readyAt(.move) - disk.now
-        }
-        #expect(strain == 0 ? waits[1] == waits[0] : waits[1] > waits[0] * 2)
-    }
-
-    @Test(arguments: [IOClass.move, .verify, .scrub])
-    func smallRecordsAreThrottledByTheirNumber(kind: IOClass) {
-        let rates = [128, 256, 512, 4_096].map { (recordBytes: Int) in
-            let disk = Disk()
-            disk.run([kind], seconds: 2, strain: 90, recordBytes: recordBytes)
-            return disk.run([kind], strain: 90, recordBytes: recordBytes)[0]
-        }
-        #expect(isNear(4 * rates[0], rates[3]) && isNear(2 * rates[1], rates[3]))
-        #expect(isNear(rates[2], rates[3]))
-    }
-
-    @Test func strainTakesMovesAndVerificationsToAFewThousandRecordsASecond() {
-        for (kind, records) in [(IOClass.move, 8_192), (.verify, 16_384)] as [(IOClass, UInt64)] {
-            let disk = Disk()
-            var lowest = UInt64.max
-            for _ in 0..<8 {
-                disk.run([kind], seconds: 1, strain: 300, recordBytes: 128)
-                lowest = min(lowest, disk.budget.rate(of: kind))
-            }
-            #expect(lowest / 128 < records * 3 / 2)
-        }
-    }
-
-    @Test(arguments: zip([32, 256, 2_000], [8, 12, 24] as [UInt64]))
-    func aRepairKeepsItsOwnFloor(recordBytes: Int, least: UInt64) {
-        let disk = Disk()
-        disk.run([.repair], strain: 500, recordBytes: recordBytes)
-        #expect(
-            isNear(disk.run([.repair], strain: 500, recordBytes: recordBytes)[0], least * mebibyte))
-    }
-
     @Test func aVerificationCountsHalfAgainstTheLimit() {
         let disk = Disk(limit: 4 * mebibyte)
         #expect(isNear(disk.run([.verify])[0], 8 * mebibyte))
@@ -293,15 +169,12 @@ private let mebibyte: UInt64 = 1 << 20
 
     @Test func aStalledCopyIsNotThrottled() {
         let disk = Disk()
-        disk.run([.move], strain: 300)
-        #expect(disk.budget.isThrottled(.move) && disk.budget.rate(of: .scan) == 4 * mebibyte)
-        disk.run([], strain: 300)
+        disk.run([.move], pressure: .clients)
         #expect(!disk.budget.isThrottled(.move))
-    }
-
-    @Test func servingDoesNotSlowReceiving() {
-        let rates = Disk(limit: 8 * mebibyte).run([.move], serves: true)
-        #expect(isNear(rates[0], 8 * mebibyte))
+        disk.run([.move], pressure: scarce)
+        #expect(disk.budget.isThrottled(.move) && disk.budget.rate(of: .scan) == 4 * mebibyte)
+        disk.run([], pressure: scarce)
+        #expect(!disk.budget.isThrottled(.move))
     }
 
     @Test func unchargedGrantsAreSpacedAndLeakNothing() {
@@ -314,25 +187,13 @@ private let mebibyte: UInt64 = 1 << 20
         #expect(disk.grant(.move) != nil)
     }
 
-    @Test func latencyDuringACopyIsNoBaselineUnlessSlowingDownDoesNotHelp() {
-        let disk = Disk()
-        disk.run([.scan], strain: 10)
-        #expect(!disk.budget.disturbsClients)
-        disk.budget.didServe(bytes: 8 << 20)
-        #expect(disk.budget.disturbsClients)
-        disk.run([.move], seconds: 25, strain: 300)
-        #expect(disk.budget.disturbsClients)
-        disk.run([.move], strain: 300)
-        #expect(!disk.budget.disturbsClients)
-    }
-
     @Test(arguments: [0, 1, .max] as [UInt64]) func anyPeerLimitButZeroIsUsable(limit: UInt64) {
-        let sent = PeerLoad(strain: .max, limit: limit)
+        let sent = PeerLimit(limit)
         var writer = ByteWriter()
         sent.encode(into: &writer)
-        let received = writer.bytes.withUnsafeBytes { (buffer) -> PeerLoad? in
+        let received = writer.bytes.withUnsafeBytes { (buffer) -> PeerLimit? in
             var reader = ByteReader(buffer)
-            return try? PeerLoad(from: &reader)
+            return try? PeerLimit(from: &reader)
         }
         #expect(received == (limit == 0 ? nil : sent))
         #expect(Disk().run([.move], peer: received)[0] > 0)

@@ -213,12 +213,22 @@ struct SnapshotPolicyTests {
 
     @Test func aLargeCopyWaitsLongerBeforeItStartsAgain() {
         var sources = SnapshotSources()
-        let responses = [
-            sources.leaderCannotContinue(copiedBytes: 0, now: at(1)),
-            sources.leaderCannotContinue(copiedBytes: 1 << 40, now: at(100)),
-            sources.leaderCannotContinue(copiedBytes: 0, now: at(100)),
-        ]
+        let responses = zip([0, 1 << 40, 0], [1, 100, 100]).map { bytes, time in
+            sources.mustRestart(
+                after: .cannotContinue, isAhead: false, hasMajority: true, copiedBytes: bytes,
+                now: at(time))
+        }
         #expect(responses == [false, false, true])
+    }
+
+    @Test(arguments: [false, true], [false, true])
+    func aLeaderThatIsBehindEndsOnlyACopyThatItCannotReach(isAhead: Bool, hasMajority: Bool) {
+        var sources = SnapshotSources()
+        let responses = [at(1), at(100)].map {
+            sources.mustRestart(
+                after: .behind, isAhead: isAhead, hasMajority: hasMajority, copiedBytes: 0, now: $0)
+        }
+        #expect(responses == [false, isAhead && !hasMajority])
     }
 
     @Test func aJournalOutlastsTheRebootOfAMemberOnly() {

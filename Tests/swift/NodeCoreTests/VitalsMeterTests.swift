@@ -24,4 +24,20 @@ import Testing
         meter.recordWakeUp(at: at(3_000))
         #expect(meter.sample(cpuTime: .zero, now: at(3_020)).stalled == 0)
     }
+
+    @Test func deniedTimeCountsFromTheFirstReading() {
+        var meter = VitalsMeter(cpuTime: .zero, now: at(0))
+        func second(_ number: Int, waiting: UInt64, throttled: UInt64) -> [UInt32] {
+            let vitals = meter.sample(
+                cpuTime: .milliseconds(50 * UInt64(number)),
+                denial: VitalsMeter.Denial(
+                    waiting: .milliseconds(waiting), throttled: .milliseconds(throttled)),
+                now: at(1_000 * number))
+            return [vitals.waiting, vitals.throttled, vitals.utilization, vitals.demand]
+        }
+        #expect(second(1, waiting: 5_000, throttled: 9_000) == [0, 0, 50, 50])
+        #expect(second(2, waiting: 5_900, throttled: 9_000) == [900, 0, 50, 950])
+        #expect(second(3, waiting: 6_000, throttled: 9_800) == [100, 800, 50, 800])
+        #expect(second(4, waiting: 6_000, throttled: 0) == [0, 0, 50, 50], "the quota was removed")
+    }
 }

@@ -23,10 +23,9 @@ import Testing
         return pacing.decide(conditions, now: start)
     }
 
-    /// After one second of this load on a follower.
+    /// After one second of this load.
     private func paces(entries: Int, of bytes: Int, treeChanges: UInt64 = 0) -> WritePacing.Paces {
         var (pacing, conditions) = (WritePacing(), calm)
-        conditions.hasRequests = false
         _ = pacing.decide(conditions, now: start)
         for _ in 0..<entries { pacing.didLogEntry(bytes: bytes) }
         conditions.treeChanges = treeChanges
@@ -63,7 +62,6 @@ import Testing
         }
         #expect(paces { $0.hasRequests = false } == WritePacing.Paces())
         #expect(paces(entries: 1_000, of: 2_000) == gentle)
-        #expect(paces(entries: 5, of: 100) == WritePacing.Paces())
     }
 
     @Test func memtablesSpeedUpCheckpointsBeforeTheyStall() {

@@ -11,7 +11,8 @@ import Testing
     private func run(_ prepare: (DiskScheduler, EventLoop) -> Void) throws {
         let loop = try EventLoop()
         let metrics = BackgroundIOMetrics(MetricsRegistry()).register(disk: "data")
-        let scheduler = DiskScheduler(scrubLimit: 32 << 20, metrics: metrics)
+        let scheduler = DiskScheduler(
+            scrubLimit: 32 << 20, workers: WorkerBudget(cpu: []), metrics: metrics)
         scheduler.attach(loop)
         prepare(scheduler, loop)
         loop.schedule(after: .seconds(60)) { loop.stop() }

@@ -60,10 +60,10 @@ import ValueCore
         let command = Waiter(slot: Waiter.commandSlot, generation: 1, token: 1)
         try lifecycle.remove(GroupID(5), ReplicaID(9), because: "test", command)
         // The command ends only once the tombstone is durable.
-        #expect(!context.takeHeartbeatRequest())
+        #expect(context.takeHeartbeatRequest() == nil)
         var hasEnded = false
         parts.run { [context] in
-            if context.takeHeartbeatRequest() { hasEnded = true }
+            if context.takeHeartbeatRequest() != nil { hasEnded = true }
             return hasEnded
         }
         let placement = Placement(replica: ReplicaID(9), node: context.cluster.node, disk: 0)
@@ -133,7 +133,7 @@ import ValueCore
         try digests.start(owned, of: replica, checksCollections: false)
         try data.write(data.bytes(.put, "later", [3]), at: 4)
         parts.run { !digests.reports().isEmpty }
-        #expect(digests.reports().map(\.records) == [2] && context.takeHeartbeatRequest())
+        #expect(digests.reports().map(\.records) == [2] && context.takeHeartbeatRequest() == .all)
         parts.replicas.remove(replica)
         #expect(digests.reports().isEmpty)
     }

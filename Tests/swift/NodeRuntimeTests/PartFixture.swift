@@ -61,7 +61,8 @@ final class PartFixture {
             storage: DiskStorage(
                 volume: EmptyVolume(), lsm: MemoryEngine(), btree: MemoryEngine(), log: log,
                 recovered: recovered, pacers: nil),
-            scrubBytesPerSecond: 1 << 20, grantBytesMax: .max, metrics: metrics)
+            scrubBytesPerSecond: 1 << 20, grantBytesMax: .max, budget: WorkerBudget(cpu: []),
+            metrics: metrics)
         disk.attach(loop)
     }
 

@@ -210,6 +210,7 @@ import WireProtocol
         #expect(supervisor.reports.map(\.state) != [.failed])
         parts.disk.fail(DatabaseError(.storageFailed, "test"))
         supervisor.didFail(parts.disk)
-        #expect(supervisor.reports.map(\.state) == [.failed] && context.takeHeartbeatRequest())
+        #expect(supervisor.reports.map(\.state) == [.failed])
+        #expect(context.takeHeartbeatRequest() == .all)
     }
 }

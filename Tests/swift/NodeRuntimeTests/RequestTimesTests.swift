@@ -25,14 +25,11 @@ import Testing
         #expect(times.runs == [0..<1])
     }
 
-    /// One in a thousand is slow, which a p99 does not show; ten more are too many.
-    @Test(arguments: [1, 11]) mutating func eachAnswerCountsForTheStrain(slow: Int) {
-        let now = Instant.origin + .seconds(1)
-        answer(slow, received: 0)
-        answer(1_000 - slow, received: now.microseconds - 100)
-        times.endTurn(at: now, busyNanoseconds: 0)
-        times.recordDisturbance(at: now)
-        times.advance(to: now)
-        #expect(times.strain > 0 && (times.strain > 100) == (slow > 10))
+    @Test mutating func answersAndAppliedWritesAreCountedOnce() {
+        answer(3, received: 0)
+        times.recordClientWork()
+        times.endTurn(at: .origin + .seconds(1), busyNanoseconds: 0)
+        let counts = [times.takeClientWork(), times.takeClientWork()]
+        #expect(counts == [4, 0])
     }
 }

@@ -77,7 +77,7 @@ import Testing
         for (number, content) in contents.enumerated() {
             try comesBack(
                 QuorumReply(
-                    number: UInt64(number), epoch: Epoch(3), strain: 80, content: content),
+                    number: UInt64(number), epoch: Epoch(3), content: content),
                 { $0.encode(into: &$1) },
                 { (reader) throws(DatabaseError) in try QuorumReply(from: &reader) })
         }

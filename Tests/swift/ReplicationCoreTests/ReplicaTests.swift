@@ -196,6 +196,27 @@ struct ReplicaTests {
         #expect(left.replica.role == .leader && left.replica.lastPosition.index == LogIndex(7))
     }
 
+    @Test(arguments: [3, 60] as [UInt64])
+    func anExcludedMajorityNeitherLearnsTheTermNorDeposesTheSurvivor(term: UInt64) {
+        var left = Driven(upTo: 2)
+        left.now = left.now + .seconds(1)
+        left.step(.reform([member(1)], Term(50)))
+        let requests: [Message] = [
+            .heartbeat(term: Term(term), commit: LogIndex(9), sentAt: left.now, round: 1),
+            .voteRequest(
+                term: Term(term), lastPosition: position(9, term), isPreVote: true,
+                leaseReleased: false),
+            .append(
+                term: Term(term), previous: position(2, 1), entries: entries(3...9, term: term),
+                commit: LogIndex(9)),
+        ]
+        for request in requests {
+            left.receive(request)
+            #expect(left.effects.messages.isEmpty && !left.effects.hasDiverged)
+            #expect(left.replica.role == .leader && left.replica.term == Term(51))
+        }
+    }
+
     @Test func twoThatAreLeftElectOneOfThem() {
         var left = Driven(voters: [1, 2, 3, 4, 5])
         left.receive(

@@ -25,6 +25,7 @@ final class ScriptedCluster {
     private var output: [String] = []
     private var isQuiet = false
     private var tuning = Tuning()
+    private var maySleep = false
 
     /// Runs `line` and returns what it made visible, one event per line.
     func execute(_ line: String) -> [String] {
@@ -45,6 +46,10 @@ final class ScriptedCluster {
         case "transfer": step(number(0), .transferLeadership(to: ReplicaID(number(1))))
         case "step-down": step(number(0), .stepDown)
         case "unreachable": step(number(0), .unreachable(ReplicaID(number(1))))
+        case "allow-sleep": maySleep = true
+        case "silent":
+            let since = Instant(nanoseconds: now.nanoseconds - UInt64(number(2)) * 1_000_000)
+            step(number(0), .silent(ReplicaID(number(1)), since: since))
         case "change": change(words)
         case "compact": step(number(0), .compact(upTo: LogIndex(UInt64(words[1])!)))
         case "snapshot": snapshot(from: number(0), to: number(1))
@@ -192,7 +197,10 @@ final class ScriptedCluster {
     private func advance(milliseconds: UInt64) {
         for _ in 0..<milliseconds / 10 {
             now = now + .milliseconds(10)
-            for id in order { step(id, .tick) }
+            for id in order {
+                nodes[id]!.replica?.maySleep = maySleep
+                step(id, .tick)
+            }
             run()
         }
     }
@@ -218,6 +226,8 @@ final class ScriptedCluster {
         case .heartbeat: return nil
         case .heartbeatResponse(let term, let accepted, _, _, _, _):
             return accepted ? nil : "heartbeat refused, term \(term)"
+        case .sleep(let term): return "sleep, term \(term)"
+        case .wake(let term): return "wake, term \(term)"
         case .retain(let term, let floor): return "retain above \(floor), term \(term)"
         case .timeoutNow(let term): return "campaign now, term \(term)"
         case .snapshotInstalled(let term, let position):

@@ -53,7 +53,7 @@ import Testing
         #expect(try decoded(encoded(sent)) == sent)
     }
 
-    @Test func timingsAndTheUseOfAQuotaComeLast() throws {
+    @Test func timingsAndDeniedTimeAreAppended() throws {
         var sent = heartbeat(cost: nil, vitals: NodeVitals(cpu: 60))
         let before = encoded(sent)
         var timings = LoadTimings()
@@ -65,6 +65,11 @@ import Testing
         sent.load?.vitals?.cpuLimit = 100
         #expect(try decoded(encoded(sent)) == sent)
         #expect(encoded(sent).starts(with: before))
+        let released = encoded(sent)
+        sent.load?.vitals?.waiting = 700
+        sent.load?.vitals?.throttled = 950
+        #expect(try decoded(encoded(sent)) == sent)
+        #expect(encoded(sent).starts(with: released))
     }
 
     @Test func aClientsLoadIsTheSameAtRoutersOfAllReleasesApartFromTimedWork() {

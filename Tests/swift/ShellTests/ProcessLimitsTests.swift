@@ -1,4 +1,5 @@
 import Foundation
+import KVBase
 import TelemetryCore
 import TestKit
 import Testing
@@ -106,8 +107,26 @@ import Testing
         ]
         #expect(try group("/a/b", unlimited).cpuQuota == nil)
         let limited = ["cpu/a/cpu.cfs_quota_us": "10000\n", "cpu/a/cpu.cfs_period_us": "50000\n"]
-        #expect(try group("/a/b", limited).cpuQuota == 200)
-        #expect(try group("/a/b", ["a/b/cpu.max": "15000 100000\n"]).cpuQuota == 150)
+        #expect(try group("/a/b", limited).cpuQuota?.limit == 200)
+        #expect(try group("/a/b", ["a/b/cpu.max": "15000 100000\n"]).cpuQuota?.limit == 150)
+    }
+
+    @Test func periodsCountAsExhaustedInWhicheverGroupHasAQuota() throws {
+        let files = [
+            "a/cpu.max": "6000 100000\n", "a/cpu.stat": "nr_periods 90\nnr_throttled 30\n",
+            "a/b/cpu.max": "max 100000\n", "a/b/cpu.stat": "nr_periods 9\nnr_throttled 7\n",
+        ]
+        #expect(
+            try group("/a/b", files).cpuQuota
+                == CPUSupply.Quota(limit: 60, exhaustedTime: .seconds(3)))
+        #expect(
+            try group("/a/b", ["a/b/cpu.max": "25000 50000\n"]).cpuQuota
+                == CPUSupply.Quota(limit: 60, exhaustedTime: .milliseconds(3_350)))
+    }
+
+    @Test func theRunQueueWaitIsTheSecondSchedulerStatistic() {
+        #expect(CPUSupply.runQueueWait(in: "1792208 7437733 2\n") == Nanoseconds(7_437_733))
+        #expect(CPUSupply.runQueueWait(in: "") == nil)
     }
 
     @Test func processorsThatAreAllowedAreCounted() {

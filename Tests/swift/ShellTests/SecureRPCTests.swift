@@ -118,7 +118,7 @@ private final class Talker: RPCConnectionDelegate {
             .node, .controller,
             [
                 .register, .nodeHeartbeat, .commandOutcomes, .unreachable, .watchMap, .admission,
-                .telemetry, .witness,
+                .telemetry, .witness, .briefHeartbeat,
             ]
         ),
         (

@@ -192,6 +192,7 @@ import WireProtocol
                 isBrief: true),
             .timeoutNow(term: Term(3)),
             .retain(term: Term(3), above: LogIndex(7)),
+            .sleep(term: Term(3)), .wake(term: Term(3)),
             .snapshotInstalled(term: Term(3), position: position),
         ]
         for message in messages {

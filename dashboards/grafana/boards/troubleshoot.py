@@ -111,6 +111,6 @@ BOARD = board(
                        (by("instance", rate("kvcontroller_copied_bytes_total")), "{{instance}}"),
                        width=6),
             timeseries("Throttled copies", "short",
-                       "Copies are throttled while request latency on their nodes is high.",
+                       "Copies are throttled while clients or a repair need the CPU or the disk.",
                        (cluster("kvcontroller_copies_throttled"), "throttled"), width=6)),
     ])

@@ -13,6 +13,7 @@ enum CommandCatalog {
         ControllerCommands.commands,
         TableCommands.commands,
         ColocationCommands.commands,
+        [TableSetCommand.command],
         DatabaseCommands.commands,
         RecordCommands.commands,
         FileCommands.commands,

@@ -130,7 +130,7 @@ public struct OperationView: Codable, Sendable {
     public var bytesPerSecond: Nullable<UInt64> = Nullable(nil)
     public var secondsLeft: Nullable<UInt64> = Nullable(nil)
     public var millisecondsLeft: Nullable<UInt64> = Nullable(nil)
-    /// Whether the copy is slowed down because request latency on its nodes is high.
+    /// Whether the copy is slowed down for clients or for a repair.
     public var throttled: Bool?
     public var percent: Int
     /// The number of log entries by which the new replica is behind its leader.

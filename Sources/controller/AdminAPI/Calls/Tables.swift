@@ -116,6 +116,26 @@ extension API {
         }
     }
 
+    public struct AlterTables: PlannableRequest {
+        public typealias Response = StartedView
+        public static let endpoint = Endpoint(
+            "table.alter", .admin, .plans,
+            "Change the engine or the replica count of tables, by moving their shards")
+
+        /// The tables, which must include all that are colocated with one of them.
+        public var names: [String]
+        /// `LSM` or `BTREE`. If it is omitted, the engine stays.
+        public var engine: String?
+        /// 1, 3 or 5. If it is omitted, the replica count stays.
+        public var replicas: Int?
+
+        public init(names: [String], engine: String? = nil, replicas: Int? = nil) {
+            self.names = names
+            self.engine = engine
+            self.replicas = replicas
+        }
+    }
+
     public struct DropTable: APIRequest {
         public static let endpoint = Endpoint(
             "table.drop", .admin, .changes, "Drop a table and all its records")
@@ -173,6 +193,9 @@ public struct TableView: Codable, Sendable {
     public var transactions: String?
     /// The set of tables with which this one is kept in one group for transactions; nil if it is not colocated.
     public var colocation: ColocationView?
+    /// How many shards are in groups with another engine or replica count, during or after an unfinished
+    /// `table.alter`. It is absent if there are none, and only `table.describe` includes it.
+    public var mismatchedShards: Int?
 
     public init(
         name: String, id: UInt32, partitioning: String, virtualRanges: UInt16? = nil,

@@ -31,7 +31,7 @@ struct LoadEstimates: Sendable {
         for node in nodes {
             guard let cpu = node.cpu else { continue }
             present[node.id] = cpus[node.id] ?? CPUAverage()
-            present[node.id]?.observe(cpu)
+            present[node.id]?.observe(used: cpu, demand: node.demand ?? cpu)
         }
         cpus = present
         // Clients of a node that stays saturated suffer now, and averages over minutes would hide its load.

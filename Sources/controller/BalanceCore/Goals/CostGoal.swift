@@ -62,7 +62,13 @@ struct CostGoal: Goal {
             return leaders.allSatisfy {
                 allows(group.load, from: group, to: moved, leader: $0, in: layout)
             }
-        case .shard(let load, let from, let to):
+        case .newGroup(let load, let from, let members, let leader):
+            guard let source = layout[from] else { return true }
+            var target = source
+            target.members = members.compactMap { layout.index(of: $0) }
+            return allows(
+                load, from: source, to: target, leader: layout.index(of: leader), in: layout)
+        case .shard(let load, let from, let to, _):
             guard let source = layout[from], let target = layout[to] else { return true }
             return allows(load, from: source, to: target, leader: target.leader, in: layout)
         case .merge(let load, let from, let to):

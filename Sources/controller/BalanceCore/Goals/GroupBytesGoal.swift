@@ -30,7 +30,7 @@ struct GroupBytesGoal: Goal {
         }
         let headroom = layout.headroom(in: empty.id, forShardsOf: full.id)
         let shards = source.sizedShards(in: full.id).filter { $0.bytes <= headroom }
-            .filter { rest($0) <= full.bytes - layout.policy.splitBytes / 8 }
+            .filter { rest($0) <= full.bytes - layout.policy.stepBytes }
             .sorted { (rest($0), $0.id) < (rest($1), $1.id) }
         for shard in shards where source.mayMove(shard.id, for: name) {
             let step = GoalStep(
@@ -44,17 +44,21 @@ struct GroupBytesGoal: Goal {
     }
 
     /// Returns the largest allowed group and the smallest one that can take its shards, if their sizes differ by more
-    /// than half of `split.bytes`. Outside an operator's rebalance, the largest must also be well above the mean size.
+    /// than half of `split.bytes`. Outside an operator's rebalance, the largest must also be well above the mean size,
+    /// and hold most of the data of its nodes.
     private func gap(in layout: Layout, _ isAllowed: (GroupID) -> Bool) -> (Sized, Sized)? {
         let all = layout.groups.filter { $0.facts.shardBytes != nil && isAllowed($0.id) }
         func bytes(_ group: Layout.Group) -> Int { group.facts.shardBytes ?? 0 }
         // Small groups alone are no reason to copy. Each one that was formed to relieve a node would be filled with
-        // cold data, although growth fills it for free. A group within `split.bytes` is easy to move and repair.
+        // cold data, although growth fills it for free. A group within `split.bytes` is easy to move and repair, and
+        // one that is a small part of its nodes' data delays no repair.
+        let held = DataShares(layout).bytes
         func standsOut(_ group: Layout.Group) -> Bool {
             let sizes = layout.groups.filter { $0.facts.kind == group.facts.kind }
                 .compactMap(\.facts.shardBytes)
             let (mean, limit) = (sizes.reduce(0, +) / sizes.count, layout.policy.splitBytes)
             return bytes(group) > limit && bytes(group) - mean > max(limit / 4, mean / 2)
+                && group.members.allSatisfy { 2 * bytes(group) > held[$0] }
         }
         guard let full = all.max(by: { bytes($0) < bytes($1) }),
             layout.policy.isRebalancing || standsOut(full),

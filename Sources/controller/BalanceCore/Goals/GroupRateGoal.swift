@@ -96,12 +96,12 @@ struct GroupRateGoal: Goal {
 
     func objection(to change: LayoutChange, in layout: Layout) -> String? {
         switch change {
-        case .shard(let load, let from, let to), .merge(let load, let from, let to):
+        case .shard(let load, let from, let to, _), .merge(let load, let from, let to):
             guard let limit = layout.policy.groupRateMax, layout.policy.relief != .off, from != to,
                 load.requests > 0, (layout[to]?.load.requests ?? 0) + load.requests > limit
             else { return nil }
             return "group \(to) would exceed split.rate"
-        case .leader, .replica: return nil
+        case .leader, .replica, .newGroup: return nil
         }
     }
 

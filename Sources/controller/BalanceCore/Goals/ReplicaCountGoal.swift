@@ -1,4 +1,5 @@
-// Nodes hold replicas in proportion to their weights.
+// Nodes hold replicas in proportion to their weights. By itself, the rule copies large replicas only to nodes that also
+// lack data, because an idle group costs next to nothing.
 
 import KVBase
 
@@ -6,6 +7,8 @@ public struct ReplicaCountGoal: Goal {
     /// The most source nodes, and the most target nodes, that one search tries. For each pair, it gives up after twice
     /// this many groups were skipped.
     private static let triesMax = 8
+    /// The largest replica that is worth a copy for the count alone.
+    private static let smallBytesMax = 256 << 20
 
     let name = GoalName.replicaCount
 
@@ -18,12 +21,21 @@ public struct ReplicaCountGoal: Goal {
             && (from.replicas - 1) * to.weight >= (to.replicas + 1) * from.weight
     }
 
+    /// Whether the node has too few replicas, and another has one that could move there.
+    static func canFill(_ node: Int, in layout: Layout) -> Bool {
+        layout.nodes.indices.contains { from in
+            layout.nodes[from].facts.replicaWeight != nil
+                && improves(from: layout.fill(from), to: layout.fill(node))
+                && layout.nodes[from].groups.contains {
+                    layout.keepsSpread(layout.groups[$0], from: from, to: node)
+                }
+        }
+    }
+
     func search(in layout: Layout, _ source: any GoalSource, offer: (GoalStep) -> StepResponse)
         -> [Impasse]
     {
-        func fill(_ node: Int) -> (replicas: Int, weight: Int) {
-            (layout.nodes[node].groups.count, layout.nodes[node].facts.replicaWeight ?? 0)
-        }
+        let fill = layout.fill
         func rank(_ node: Int, beside other: Int) -> Int {
             fill(node).replicas * fill(other).weight
         }
@@ -32,6 +44,7 @@ public struct ReplicaCountGoal: Goal {
             .sorted { (rank($0, beside: $1), $1) > (rank($1, beside: $0), $0) }
         let empty = usable.filter { layout.nodes[$0].facts.takesReplicas }
             .sorted { (rank($0, beside: $1), $0) < (rank($1, beside: $0), $1) }
+        let shares = DataShares(layout)
         var impasse: Impasse?
         for to in empty.prefix(Self.triesMax) {
             for from in full.prefix(Self.triesMax)
@@ -42,7 +55,8 @@ public struct ReplicaCountGoal: Goal {
                     + "with weight \(fill(from).weight), \(source.describe(.node(taker))) "
                     + "\(fill(to).replicas) with weight \(fill(to).weight)"
                 var skipped = 0
-                for id in groups(from: from, to: to, in: layout) where skipped < 2 * Self.triesMax {
+                for id in groups(from: from, to: to, shares, in: layout)
+                where skipped < 2 * Self.triesMax {
                     let action = BalanceStep.Action.moveReplica(id, from: giver, to: taker)
                     switch offer(GoalStep(goal: name, action: action, group: id, reason: reason)) {
                     case .stop: return []
@@ -57,21 +71,34 @@ public struct ReplicaCountGoal: Goal {
         return impasse.map { [$0] } ?? []
     }
 
-    /// Returns the groups whose replica can move between the nodes without sharing more zones or hosts, best first: the
-    /// smallest in whole GiB, then those that `from` does not lead. Quorum groups come first if `from` has more of them
-    /// than `to` (their shards cannot move, so only this spreads their keys), and otherwise last.
-    private func groups(from: Int, to: Int, in layout: Layout) -> [GroupID] {
+    /// Returns the groups whose replica can move between the nodes without sharing more zones or hosts, best first.
+    /// Quorum groups come first if `from` has more of them than `to` (their shards cannot move, so only this spreads
+    /// their keys), and otherwise last. If `to` is short of data, those that even out bytes best are next, because a
+    /// shard would be copied to every member. Then come the smallest in whole GiB, and those that `from` does not lead.
+    private func groups(from: Int, to: Int, _ shares: DataShares, in layout: Layout) -> [GroupID] {
+        let gap = shares.isShort(to) ? shares.excess(from) - shares.excess(to) : 0
+        let takesAnySize =
+            layout.policy.isRequested || shares.shares[from] == nil || shares.isUnderfilled(to)
         func leaderless(_ node: Int) -> Int {
             layout.nodes[node].groups.count { layout.groups[$0].facts.isLeaderless }
         }
         let leaderlessRank = leaderless(from) > leaderless(to) ? 0 : 2
-        return layout.nodes[from].groups.compactMap { index -> (Int, Int, Int, GroupID)? in
+        return layout.nodes[from].groups.compactMap { index -> (Int, Int, Int, Int, GroupID)? in
             let group = layout.groups[index]
-            guard layout.keepsSpread(group, from: from, to: to) else { return nil }
+            guard takesAnySize || group.dataBytes <= Self.smallBytesMax,
+                layout.keepsSpread(group, from: from, to: to)
+            else { return nil }
+            let narrowing = max(0, min(group.dataBytes, gap - group.dataBytes))
             return (
-                group.facts.isLeaderless ? leaderlessRank : 1, group.facts.bytes >> 30,
+                group.facts.isLeaderless ? leaderlessRank : 1, -narrowing, group.facts.bytes >> 30,
                 group.leader == from ? 1 : 0, group.id
             )
-        }.sorted(by: <).map(\.3)
+        }.sorted(by: <).map(\.4)
+    }
+}
+
+extension Layout {
+    func fill(_ node: Int) -> (replicas: Int, weight: Int) {
+        (nodes[node].groups.count, nodes[node].facts.replicaWeight ?? 0)
     }
 }

@@ -37,13 +37,14 @@ struct SpaceGoal: Goal {
 
     func objection(to change: LayoutChange, in layout: Layout) -> String? {
         switch change {
-        case .leader: return nil
+        // `restrict` keeps new groups off crowded disks.
+        case .leader, .newGroup: return nil
         case .replica(let id, let from, let to):
             let isAllowed =
                 layout.space.allowsMove(of: id, from: from, to: to)
                 || isLastResort(for: id, from: from, in: layout)
             return isAllowed ? nil : "the receiving disk is short of space"
-        case .shard(_, let from, let to), .merge(_, let from, let to):
+        case .shard(_, let from, let to, _), .merge(_, let from, let to):
             return from != to && layout.headroom(in: to, forShardsOf: from) == 0
                 ? "a disk of group \(to) is short of space" : nil
         }

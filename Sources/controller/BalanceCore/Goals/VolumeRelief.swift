@@ -184,16 +184,11 @@ struct VolumeRelief {
     private func destination(for data: Footprint, from group: Layout.Group)
         -> BalanceStep.Destination?
     {
-        func overlap(_ nodes: [Int]) -> Int {
-            nodes.indices.reduce(0) {
-                $0 + layout.overlap(of: nodes[$1], with: Array(nodes[..<$1]))
-            }
-        }
-        let overlapMax = overlap(group.members)
+        let overlapMax = layout.overlap(among: group.members)
         let fitting = receivers(of: data).filter { !$0.isSpare }
         let ids = Set(fitting.map(\.id))
         let existing = layout.groups.filter { other in
-            guard overlap(other.members) <= overlapMax else { return false }
+            guard layout.overlap(among: other.members) <= overlapMax else { return false }
             let volumes = layout.space.volumes(of: other.id)
             return other.facts.kind == group.facts.kind && !other.facts.isBusy
                 && other.facts.freeSpace ?? -1 >= data.bytes && volumes.count == other.members.count
@@ -213,7 +208,7 @@ struct VolumeRelief {
             guard let next else { return nil }
             members.append(next)
         }
-        guard overlap(members) <= overlapMax else { return nil }
+        guard layout.overlap(among: members) <= overlapMax else { return nil }
         return .newGroup(members: members.map(layout.id), leader: layout.id(members[0]))
     }
 }

@@ -27,6 +27,10 @@ public struct BalancePolicy: Hashable, Sendable {
     public var splitBytes = Int.max
     /// Whether a rebalance that an operator started is running. It runs even if `relief` and `rebalance` are off.
     public var isRebalancing = false
+    /// Whether the plan is for an operator's rebalance. The rules go on planning while one is paused.
+    public var isRequested = false
+    /// Whether shards may be split, and groups formed, to even out the nodes' bytes.
+    public var maySplitForBytes = true
     /// Whether an operator has paused an operation that a rule started. It may stay paused for days, so nothing waits
     /// for it.
     public var hasPausedStep = false
@@ -34,6 +38,9 @@ public struct BalancePolicy: Hashable, Sendable {
     public var shardSlots = Int.max
     /// How many more replica moves may start now.
     public var replicaSlots = Int.max
+
+    /// The smallest difference in bytes for which the rules copy data by themselves.
+    var stepBytes: Int { splitBytes / 8 }
 
     public init(busyCPU: Int, budget: Int) {
         self.busyCPU = busyCPU

@@ -8,6 +8,8 @@ public protocol GoalSource: ShardSource {
     func mayMove(_ shard: ShardID, for goal: GoalName) -> Bool
     /// All shards of the group whose size is known, idle ones included.
     func sizedShards(in group: GroupID) -> [LoadedShard]
+    /// Returns the keys at which the shard may be split to move part of its bytes away.
+    func sizeCuts(of shard: ShardID) -> [KeyProfile.Cut]
     func division(of shard: ShardID) -> ShardDivision
     /// Whether the group may receive shards from a group above `split.rate`. Such moves are urgent, so the receiver's
     /// nodes need not have been stable for long.

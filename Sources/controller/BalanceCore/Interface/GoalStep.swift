@@ -18,12 +18,14 @@ public struct GoalStep: Sendable {
     /// For a step of the space goal, the disks of the receiving node that may take the replica.
     public var disks: [Int] = []
 
-    /// The change that other goals may object to, or nil if the step affects no other existing group or node.
+    /// The change that other goals may object to, or nil if the step affects no other group or node.
     var change: LayoutChange? {
         switch (action, action.destination) {
         case (.transferLeader(_, let to), _): .leader(group, to: to)
         case (.moveReplica(_, let from, let to), _): .replica(group, from: from, to: to)
-        case (_, .group(let to)): .shard(load, from: group, to: to)
+        case (_, .group(let to)): .shard(load, from: group, to: to, bytes: bytes)
+        case (_, .newGroup(let members, let leader)):
+            .newGroup(load, from: group, members: members, leader: leader)
         default: nil
         }
     }
@@ -58,7 +60,9 @@ public struct Impasse: Hashable, Sendable {
 public enum LayoutChange: Sendable {
     case leader(GroupID, to: NodeID)
     case replica(GroupID, from: NodeID, to: NodeID)
-    case shard(Load, from: GroupID, to: GroupID)
+    case shard(Load, from: GroupID, to: GroupID, bytes: Int = 0)
+    /// A shard moves to a group that is formed for it.
+    case newGroup(Load, from: GroupID, members: [NodeID], leader: NodeID)
     /// A merge of two cold shards. The upper shard, which has the given load, moves between the two groups. `from`
     /// equals `to` if both shards are in one group.
     case merge(Load, from: GroupID, to: GroupID)

@@ -19,6 +19,9 @@ public struct LoadSnapshot: Sendable {
         public var freeSpace = Int.max
         /// The node's measured CPU utilization, in thousandths of `cpuLimit`, or nil if it reports none.
         public var cpu: Int?
+        /// The CPU that the node asked for, including what it was denied, in thousandths of what it can get. If nil,
+        /// it equals `cpu`.
+        public var demand: Int?
         /// The CPU that the node may use for requests, in thousandths of one core.
         public var cpuLimit = 1_000
         /// The node's weight for balancing replica counts, where 0 asks for the node to be emptied. It is nil while the

@@ -34,7 +34,8 @@ public enum Obstacle: Hashable, Sendable {
 
 public struct Overload: Hashable, Sendable {
     public var node: NodeLoad
-    /// The node's CPU use, in thousandths of what it may use. It is measured if possible, and otherwise estimated.
+    /// The CPU that the node uses or waits for, in thousandths of what it can get. It is measured if possible, and
+    /// otherwise estimated.
     public var utilization: Int
     public var since: Instant
     public var obstacle: Obstacle

@@ -11,7 +11,7 @@ struct Layout: Sendable {
         var leaderCost = 0
         var leaderRequests = 0
         var cpu: CPUAverage?
-        /// The node's CPU use, in thousandths of what it may use. Planned steps do not change it.
+        /// The CPU that the node uses or waits for, in thousandths of what it can get. Planned steps do not change it.
         var utilization = 0
         /// Whether the round must not copy data to relieve this node, because it has ample CPU or is in backoff.
         var isSpared = false
@@ -33,6 +33,8 @@ struct Layout: Sendable {
         var isBursty = false
 
         var id: GroupID { facts.id }
+        /// The size of the group's shards, which is estimated until a leader has measured it.
+        var dataBytes: Int { facts.shardBytes ?? facts.bytes }
         /// Requests per second, not smoothed; nil without a recent report of a leader.
         var reportedRate: Int? { leader == nil ? nil : facts.load?.requests }
         func cost(on node: Int) -> Int { node == leader ? load.leader : load.follower }
@@ -89,7 +91,9 @@ struct Layout: Sendable {
         for node in nodes.indices {
             if nodes[node].cost > 0 { recordErrors(of: node, averages) }
             nodes[node].utilization =
-                nodes[node].cpu.map { nodes[node].isBursty ? max($0.recent, $0.long) : $0.recent }
+                (nodes[node].cpu?.demand).map {
+                    nodes[node].isBursty ? max($0.recent, $0.long) : $0.recent
+                }
                 ?? nodes[node].cost / max(1, nodes[node].facts.cpuLimit)
         }
 
@@ -139,9 +143,10 @@ struct Layout: Sendable {
     /// Returns the busiest eligible node's CPU time per weight in thousandths of the mean, and that mean in
     /// microseconds per second. `average` selects which of a node's CPU averages is used. A node that does not measure
     /// its CPU time counts with its estimated cost.
-    func cpuImbalance(_ average: (CPUAverage) -> Int) -> (imbalance: Int, mean: Int) {
+    func cpuImbalance(_ average: (CPUAverage.Series) -> Int) -> (imbalance: Int, mean: Int) {
         let times = eligible.map { node in
-            nodes[node].cpu.map { average($0) * nodes[node].facts.cpuLimit } ?? nodes[node].cost
+            nodes[node].cpu.map { average($0.used) * nodes[node].facts.cpuLimit }
+                ?? nodes[node].cost
         }
         let meanTime = times.reduce(0, +) / max(1, times.count)
         guard meanTime > 0 else { return (max(1_000, imbalance(of: eligible)), mean) }
@@ -200,6 +205,11 @@ struct Layout: Sendable {
             sum + (nodes[node].facts.zone == nodes[other].facts.zone ? 16 : 0)
                 + (nodes[node].facts.host == nodes[other].facts.host ? 1 : 0)
         }
+    }
+
+    /// Returns the sum of the penalties for all pairs of the nodes.
+    func overlap(among nodes: [Int]) -> Int {
+        nodes.indices.reduce(0) { $0 + overlap(of: nodes[$1], with: Array(nodes[..<$1])) }
     }
 
     /// Whether the group's replica can move between the two nodes without sharing more zones or hosts.

@@ -48,7 +48,7 @@ extension BalanceStep.Action {
         }
     }
 
-    var shard: ShardID? {
+    public var shard: ShardID? {
         switch self {
         case .transferLeader, .moveReplica: nil
         case .moveShard(let id, _), .split(let id, _), .splitAndMove(let id, _, _, _): id

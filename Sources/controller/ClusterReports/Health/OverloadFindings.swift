@@ -4,22 +4,25 @@ import BalanceCore
 import ControllerCore
 import HealthCore
 import KVBase
+import ShardCore
 
 extension Finding {
     /// Reports an overloaded node. It is only a notice, because requests are still served, and a
     /// benchmark or an import must not make a cluster unhealthy.
     init(
-        _ overload: Overload, on node: String, now: Instant,
+        _ overload: Overload, on node: String, vitals: NodeVitals? = nil, now: Instant,
         explanation: (cause: String, advice: String)? = nil
     ) {
         let (cause, advice) = explanation ?? overload.obstacle.explanation(on: node, now: now)
+        let denial = vitals?.denial
         self.init(
             .nodeOverloaded, .notice, about: [.node(node)],
             text:
                 "\(node) has been overloaded for \((now - overload.since).count / 1_000_000_000) s, at "
                 + "\(DecisionCheck.ratio(overload.node.imbalance)) times its share of the load and "
-                + "\((overload.utilization + 5) / 10) % of its CPU: \(cause)",
-            advice: advice)
+                + "\((overload.utilization + 5) / 10) % of its CPU: \(cause)"
+                + (denial.map { "; \($0.cause)" } ?? ""),
+            advice: denial.map { "\($0.advice); otherwise \(advice)" } ?? advice)
         age = now - overload.since
     }
 
@@ -41,10 +44,29 @@ extension ClusterViews {
             let shard: ShardID? =
                 if case .transactions(let id) = overload.obstacle { id } else { nil }
             return Finding(
-                overload, on: nodeName(overload.node.id), now: now,
+                overload, on: nodeName(overload.node.id),
+                vitals: controller.nodes[overload.node.id]?.vitals, now: now,
                 explanation: shard.flatMap(explanation(ofColocated:)))
         }
         return overloaded + controller.hotGroups.map { Finding($0) }
+    }
+}
+
+extension NodeVitals {
+    /// What withholds CPU from the node, or nil if it mostly gets what it asks for.
+    fileprivate var denial: (cause: String, advice: String)? {
+        if isQuotaExhausted {
+            return (
+                "its CPU quota is exhausted \(throttled / 10) % of the time, and the node itself uses "
+                    + "\(quotaUse / 10) % of that quota",
+                "raise the CPU quota of its service, slice or container"
+            )
+        }
+        guard waiting > cpu else { return nil }
+        return (
+            "it waits for a processor \(waiting / 10) % of the time, and runs \(cpu / 10) %",
+            "look for a CPU limit or competing processes on its host"
+        )
     }
 }
 

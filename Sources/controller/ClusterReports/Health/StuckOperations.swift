@@ -48,7 +48,7 @@ extension ClusterViews {
             return (.waiting, controller.nodes[record.old.node]?.groups ?? [])
         case .decommission:
             return (.waiting, record.leaving.flatMap { controller.nodes[$0.id]?.groups ?? [] })
-        case .rebalance: return (.waiting, [])
+        case .rebalance, .alterTables: return (.waiting, [])
         case .split, .move, .merge:
             guard record.step != .forming, let work = record.work else { return (.waiting, []) }
             return (

@@ -68,6 +68,8 @@ extension ClusterViews {
             return document(plan, to: nil)
         case .swapTables(let name, let other):
             return document(try SwapPlan(name, with: other, in: controller.records))
+        case .alterTables(let wanted):
+            return document(try AlterationPlan(wanted, in: controller.records, now: now))
         default: preconditionFailure("internal error: cannot plan \(request)")
         }
     }

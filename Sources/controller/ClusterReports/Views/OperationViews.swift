@@ -82,6 +82,7 @@ extension ClusterViews {
         case .verifyBackup, .backupData, .verifyData: addReads(of: record, to: &view)
         case .restoreTable, .drill: addRestore(status, to: &view)
         case .swapTables: view.tables = record.swap.map { [$0.first.name, $0.second.name] }
+        case .alterTables: addMoves(record, to: &view)
         case .verifyTables:
             view.verification = record.verification.map(TableVerificationView.init)
             if !record.isFinished { view.percent = status.verifiedPercent }
@@ -240,6 +241,36 @@ extension ClusterViews {
         let percents = controller.records.emptiedNodeCount(of: record) * 100 + (drain?.percent ?? 0)
         view.percent = min(99, percents / max(1, record.leaving.count))
         if let drain, !drain.note.isEmpty, !view.note.isEmpty { view.note += ": " + drain.note }
+    }
+
+    /// Adds the progress of an alteration, or of its rollback, over all its shards.
+    private func addMoves(_ record: OperationRecord, to view: inout OperationView) {
+        guard let alteration = record.alteration else { return }
+        view.tables = alteration.tables.map { controller.tables[$0]?.name ?? "table \($0)" }
+        guard !record.isFinished else { return }
+        let status = controller.storedOperations.first {
+            $0.record.parent == record.id && $0.record.id > alteration.lastPart
+        }
+        let part = status.map { self.view($0) }
+        let waiting = controller.records.shardsLeft(of: record).filter {
+            $0.id != status?.record.work?.moving
+        }
+        let moved = UInt64(alteration.movedShards)
+        let shards = moved + UInt64(waiting.count + (part == nil ? 0 : 1))
+        let done = alteration.movedBytes + (part?.bytesDone ?? 0)
+        let total = max(
+            done,
+            alteration.movedBytes + (part?.bytesTotal ?? 0) + controller.shards.bytes(of: waiting))
+        (view.bytesDone, view.bytesTotal) = (done, total)
+        // Each shard adds one to its bytes, so that an empty table makes progress too.
+        view.percent = percent(done + moved, of: total + shards, below: 100)
+        guard let status else { return }
+        view.throttled = part?.throttled
+        view.note =
+            "shard \(moved + 1) of \(shards): operation \(status.record.id), "
+            + (status.note.isEmpty ? status.record.step.displayName : status.note)
+        let estimate = controller.records.timeEstimate(of: status, now: now)
+        view.show(TimeEstimate(parallel: [estimate], bytesLeft: total - done))
     }
 
     /// Adds a rebalance's progress to `view`: its finished steps as a share of the steps in its latest plan.

@@ -91,7 +91,11 @@ extension ClusterRecords: BackupCluster {
             if let index = group.placementIndex(node: group.leader.node),
                 let report = group.reports[index], report.isServing
             {
-                log.reported = ((report.lastTerm, report.commit), group.reportedAt[index])
+                var time = group.reportedAt[index]
+                if let listed = nodes[group.leader.node]?.listed, listed.contains(time) {
+                    time = listed.upperBound
+                }
+                log.reported = ((report.lastTerm, report.commit), time)
             }
             logs.append(log)
         }

@@ -19,7 +19,7 @@ extension ClusterRecords {
         // A restored table is hidden at first, and a drill's copy stays hidden.
         if let restore = record?.restore { return restore.source }
         if let swap = record?.swap { return swap.first.name }
-        let table = shards[shard]?.table ?? record?.work?.table
+        let table = shards[shard]?.table ?? record?.work?.table ?? record?.alteration?.tables.first
         return table.flatMap { tables[$0]?.name } ?? ""
     }
 
@@ -58,6 +58,22 @@ extension ClusterRecords {
         return table
     }
 
+    /// Returns the named tables in order of ID, each once. Throws the first error that `obstacle` returns.
+    func activeTables(named names: [String], obstacle: (Table) -> DatabaseError?)
+        throws(DatabaseError) -> [Table]
+    {
+        guard !names.isEmpty else {
+            throw DatabaseError(.invalidRequest, "name at least one table")
+        }
+        var found = SortedRecords<TableID, Table>()
+        for name in names {
+            let table = try activeTable(named: name)
+            if let error = obstacle(table) { throw error }
+            found.set(table, for: table.id)
+        }
+        return Array(found.elements)
+    }
+
     func find(shard id: ShardID) throws(DatabaseError) -> Shard {
         guard let shard = shards[id] else {
             throw DatabaseError(
@@ -77,6 +93,8 @@ extension ClusterRecords {
     func isNamedByOperation(_ id: GroupID) -> Bool {
         func names(_ record: OperationRecord) -> Bool {
             record.group == id || record.work?.source == id || record.work?.target == id
+                // A rollback needs the groups that an alteration has emptied.
+                || record.alteration?.routes.contains { $0.source == id } == true
         }
         return operations.open.contains { names($0.record) } || isStoring(names)
     }

@@ -33,7 +33,9 @@ enum ColocationChanges {
                 obstacle(toColocating: $0, cluster) == nil
                     && !cluster.tables.wasReleased($0.id, within: reportDelayMax, now: cluster.now)
             }
-            guard joined.count == ids.count else { continue }
+            guard joined.count == ids.count, Set(joined.map { GroupKind($0) }).count == 1 else {
+                continue
+            }
             for case let set? in joined.map(\.colocation?.set) {
                 cluster.rules.colocationLapse.didUse(set, now: cluster.now)
             }
@@ -202,16 +204,7 @@ enum ColocationChanges {
     private static func colocatableTables(named names: [String], _ cluster: ClusterRecords)
         throws(DatabaseError) -> [Table]
     {
-        guard !names.isEmpty else {
-            throw DatabaseError(.invalidRequest, "name at least one table")
-        }
-        var found = SortedRecords<TableID, Table>()
-        for name in names {
-            let table = try cluster.activeTable(named: name)
-            if let obstacle = obstacle(toColocating: table, cluster) { throw obstacle }
-            found.set(table, for: table.id)
-        }
-        return Array(found.elements)
+        try cluster.activeTables(named: names) { obstacle(toColocating: $0, cluster) }
     }
 
     private static func obstacle(toColocating table: Table, _ cluster: ClusterRecords)
@@ -227,7 +220,9 @@ enum ColocationChanges {
                 "table \(table.name) belongs to a database whose transactions cannot include tables"
             )
         }
-        guard cluster.tables.isActive(table.id), !isSwapping(setOf: table.id, cluster) else {
+        guard cluster.tables.isActive(table.id), !isSwapping(setOf: table.id, cluster),
+            cluster.operations.altering(table.id) == nil
+        else {
             return DatabaseError(
                 .unavailable, "table \(table.name) is being changed by another operation; retry")
         }

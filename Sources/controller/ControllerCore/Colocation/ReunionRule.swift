@@ -37,7 +37,8 @@ struct ReunionRule: Rule {
             let record = status.record
             guard let work = record.work, work.target != .none,
                 let set = sets.members(with: work.table).first,
-                record.isAutomatic, record.rule != .repair, !record.isCancelled
+                record.isAutomatic, record.rule != .repair, !record.isCancelled,
+                cluster.operations.altering(work.table) == nil
             else { continue }
             let hasLeft = cluster.shards[work.moving]?.group == work.target
             guard
@@ -61,6 +62,7 @@ struct ReunionRule: Rule {
         }
         let isBusy = cluster.operations.open.contains {
             isMember($0.record.work?.table) && (!$0.isProposed || $0.record.rule == .repair)
+                || $0.record.alteration?.tables.contains(where: { isMember($0) }) == true
         }
         guard !isBusy else { return nil }
         let isDisplaced = sets.isDisplaced(table.id)

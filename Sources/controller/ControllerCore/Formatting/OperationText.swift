@@ -43,6 +43,7 @@ extension OperationRecord.Kind: DisplayNamed {
         case .swapTables: "swapTables"
         case .verifyTables: "verifyTables"
         case .decommission: "decommission"
+        case .alterTables: "alterTables"
         }
     }
 
@@ -59,6 +60,7 @@ extension OperationRecord.Kind: DisplayNamed {
         case .restoreTable: "restore table"
         case .swapTables: "swap tables"
         case .verifyTables: "verify tables"
+        case .alterTables: "alter tables"
         case .drain, .transfer, .split, .move, .merge, .rebalance, .backup, .restore, .drill,
             .revive, .decommission:
             wireName

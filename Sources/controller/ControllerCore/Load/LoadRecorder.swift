@@ -72,7 +72,7 @@ struct LoadRecorder: Sendable {
             guard cluster.formatVersion >= .replicaComparisons,
                 cluster.groups[report.group]?.placementIndex(replica: report.replica) != nil
             else { continue }
-            cluster.record(.unconfirmed(report.replica), in: report.group)
+            cluster.record(.unconfirmed(report.replica, .all), in: report.group)
         }
     }
 

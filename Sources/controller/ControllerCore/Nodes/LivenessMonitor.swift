@@ -43,6 +43,7 @@ struct LivenessMonitor: Sendable {
             node.downSince = nil
             node.delays.add(heartbeat, silence: now - node.lastHeard, now: now)
             node.lastHeard = now
+            node.listed = (heartbeat.omitsSleeping ? node.listed.lowerBound : now)...now
             node.sequence = heartbeat.sequence
             node.mapRevision = heartbeat.mapRevision
             node.loopDelay = heartbeat.loopDelay

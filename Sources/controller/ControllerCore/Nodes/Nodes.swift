@@ -80,6 +80,9 @@ public struct NodeStatus: Sendable {
     public internal(set) var downSince: Instant?
     /// The unresponsive followers of the groups that the node leads, or nil if the node does not report them.
     var silentFollowers: [ReplicaID]?
+    /// The times of the last heartbeat that listed all replicas, and of the last one of any kind. A replica's latest
+    /// report from this period still held at its end.
+    var listed = Instant.origin...Instant.origin
     /// The groups whose writes fail for lack of a replica, from the node's latest `LoadReport.blockedGroups`.
     var blockedGroups: [GroupID] = []
     /// The connections of the daemons that have reported the node as unreachable since its last heartbeat.

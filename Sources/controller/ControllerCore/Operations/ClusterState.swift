@@ -14,6 +14,7 @@ protocol ClusterState {
     var tables: Tables { get }
     var shards: Shards { get }
     var operations: Operations { get }
+    var verdicts: ReplicaVerdicts { get }
 }
 
 extension ClusterState {
@@ -85,6 +86,19 @@ extension ClusterState {
             "operation \(running.record.id) is in progress on group \(group) "
                 + "(\(running.record.step.displayName)); wait for it, or stop it with: kvctl ops cancel "
                 + "\(running.record.id)")
+    }
+
+    /// Throws if the shard cannot be split, moved or merged now, other than by the table alteration `parent`.
+    func checkFree(_ shard: Shard, parent: OperationID = .none) throws(DatabaseError) {
+        if let running = operations.blocking(shard, parent: parent) {
+            throw isWorkedOn("shard \(shard.id)", running)
+        }
+        // A move would keep the records of one replica only, and a split or merge would lose track of the dispute.
+        guard verdicts.disputes[shard.id] != nil else { return }
+        throw DatabaseError(
+            .refused,
+            "the replicas of shard \(shard.id) differ, and no majority agrees; resolve that first: "
+                + Shell.kvctl("debug runbook", "RK042"))
     }
 
     /// Throws if an operation is draining or replacing the node.

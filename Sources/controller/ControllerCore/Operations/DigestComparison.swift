@@ -11,16 +11,14 @@ enum DigestComparison {
 
 extension ClusterState {
     /// Returns how long to wait for a shard's digests before requesting them again. A new request cancels the running
-    /// ones, so the wait grows with the shard's size. It assumes 8 MiB/s (in units of `CopyCost`), the rate of a digest
-    /// that is throttled for client latency, or `copy.rate` if that is lower.
+    /// ones, so the wait grows with the shard's size. It assumes 8 MiB/s and 16,384 records/s, which a digest exceeds
+    /// even on a busy node, or `copy.rate` if that is lower.
     func digestPatience(for shard: Shard) -> Nanoseconds {
         let bytes = max(shards.reports[shard.id]?.bytes ?? 0, shards.copies[shard.id]?.bytes ?? 0)
         let records = max(
             shards.reports[shard.id]?.records ?? 0, shards.copies[shard.id]?.records ?? 0)
-        let rateLimit = runtime.explicit(.copyRate)
-        let seconds = max(
-            CopyCost.of(bytes: bytes, records: records) / (8 << 20), bytes / (rateLimit ?? .max)
-        )
+        let rate = min(8 << 20, runtime.explicit(.copyRate) ?? .max)
+        let seconds = max(bytes / rate, records / 16_384)
         return settings.digestPatience + .seconds(min(14_400, seconds))
     }
 
@@ -73,16 +71,21 @@ extension ClusterState {
 /// Counts the digests that a group's voters computed of one shard at one log position.
 struct DigestTally {
     private let votes: [ShardDigest]
+    private let table: TableID
     private let replicaCount: Int
     private let verdicts: ReplicaVerdicts
 
-    init(_ votes: [ShardDigest], of replicaCount: Int, _ verdicts: ReplicaVerdicts) {
-        (self.votes, self.replicaCount, self.verdicts) = (votes, replicaCount, verdicts)
+    init(_ votes: [ShardDigest], on shard: Shard, of replicaCount: Int, _ verdicts: ReplicaVerdicts)
+    {
+        (self.votes, table) = (votes, shard.table)
+        (self.replicaCount, self.verdicts) = (replicaCount, verdicts)
     }
 
     /// Returns how many replicas have these records independently. An unconfirmed copy does not count.
     func witnesses(of digest: ShardDigest) -> Int {
-        votes.count { $0.hasSameRecords(as: digest) && !verdicts.isUnconfirmed($0.replica) }
+        votes.count {
+            $0.hasSameRecords(as: digest) && !verdicts.isUnconfirmed($0.replica, for: table)
+        }
     }
 
     /// The records for which a majority of the group are witnesses, if there are any.

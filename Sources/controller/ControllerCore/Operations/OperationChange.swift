@@ -24,6 +24,8 @@ struct OperationChange: Sendable {
     var hiddenTable: Table?
     /// Both tables of a swap, with the names under which they resume service.
     var swappedTables: [Table] = []
+    /// Tables with a new engine or replica count. They take effect before they are durable; see `OperationStore.save`.
+    var alteredTables: [Table] = []
     var newGroups: [GroupRecord] = []
     /// Whether IDs were allocated for this change, so that their counters must be stored with it.
     var usesIDs = false
@@ -38,7 +40,7 @@ struct OperationChange: Sendable {
             transaction.changes.append(.delete(key: StoreKey.shard(shard.id)))
         }
         if let hiddenTable { transaction.put(hiddenTable) }
-        for table in swappedTables { transaction.put(table) }
+        for table in swappedTables + alteredTables { transaction.put(table) }
         for shard in hidden { transaction.put(shard) }
         for group in newGroups { transaction.put(group) }
         for replica in retired { transaction.put(replica) }

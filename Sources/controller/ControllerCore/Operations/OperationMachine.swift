@@ -95,6 +95,7 @@ extension OperationRecord {
         case .revive: QuorumRecovery()
         case .reconcile: Reconciliation()
         case .swapTables: swap.map { TableSwap($0, at: step) }
+        case .alterTables: TableAlteration()
         case .verifyTables: verification.map { TableVerification($0) }
         }
     }

@@ -36,6 +36,8 @@ public enum OperationRequest: Hashable, Sendable {
     case drill(table: String?)
     /// Exchanges the names of two tables.
     case swapTables(String, String)
+    /// Changes the engine or the replica count of tables, by moving their shards.
+    case alterTables(AlterationRequest)
     /// Compares the replicas of a table, or of all tables for nil, and checks the collections.
     case verifyTables(String?)
     case split(SplitRequest)
@@ -94,6 +96,8 @@ extension OperationRequest {
             "restore of table \(restore.source.name) as \(restore.name)"
         case .drill(let table): "restore drill" + (table.map { " with table \($0)" } ?? "")
         case .swapTables(let name, let other): "swap of tables \(name) and \(other)"
+        case .alterTables(let request):
+            "change of the engine or replicas of \(request.tables.joined(separator: ", ").prefix(140))"
         case .verifyTables(let name):
             "verification of " + (name.map { "table \($0.prefix(140))" } ?? "all tables")
         case .split(let split): "split of table \(split.table)"

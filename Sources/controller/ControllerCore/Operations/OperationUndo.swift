@@ -16,6 +16,14 @@ struct OperationUndo<Cluster: ClusterState> {
             return record.isCancelled ? nil : "kvctl ops cancel \(record.id)"
         }
         guard record.step == .done else { return nil }
+        if let alteration = record.alteration {
+            let isInEffect = alteration.tables.allSatisfy {
+                cluster.tables[$0].map { GroupKind($0) } == alteration.goal
+            }
+            return isInEffect && alteration.previous != alteration.goal
+                ? alteration.undoCommand(in: cluster.tables) : nil
+        }
+        guard cluster.operations[record.parent]?.record.kind != .alterTables else { return nil }
         if record.kind == .transfer, let former = cluster.nodes[record.old.node]?.record.name {
             return Shell.kvctl("group transfer-leader \(record.group)", former)
         }
@@ -103,6 +111,9 @@ struct OperationUndo<Cluster: ClusterState> {
                     "table drop",
                     record.restore.flatMap { cluster.tables[$0.table]?.name } ?? "NAME")
         case .swapTables: "swapped two tables; swap them back with: " + (record.swap?.command ?? "")
+        case .alterTables:
+            "changed the engine or replicas of tables; change them back with: "
+                + (record.alteration?.undoCommand(in: cluster.tables) ?? "")
         case .restore: "restored all metadata: there is nothing to undo"
         case .revive:
             "recovered group \(record.group) from quorum loss and cannot be reversed: writes "

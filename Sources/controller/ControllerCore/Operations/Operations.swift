@@ -121,11 +121,24 @@ struct Operations: RecordOwner, Sendable {
     func working(on shard: ShardID) -> OperationStatus? { latest { $0.work?.names(shard) == true } }
 
     func working(on table: TableID) -> OperationStatus? {
-        swapping(table) ?? latest { $0.work?.table == table || $0.restore?.table == table }
+        swapping(table) ?? altering(table)
+            ?? latest { $0.work?.table == table || $0.restore?.table == table }
     }
 
     func swapping(_ table: TableID) -> OperationStatus? {
         latest { $0.swap?.includes(table) == true }
+    }
+
+    /// Returns the operation that changes the table's engine or replica count, if any.
+    func altering(_ table: TableID) -> OperationStatus? {
+        latest { $0.alteration?.tables.contains(table) == true }
+    }
+
+    /// Returns the operation that keeps the shard from being split, moved or merged, if any. An alteration of its table
+    /// does not, if it is the `parent` that asks.
+    func blocking(_ shard: Shard, parent: OperationID = .none) -> OperationStatus? {
+        working(on: shard.id) ?? swapping(shard.table)
+            ?? altering(shard.table).flatMap { $0.record.id == parent ? nil : $0 }
     }
 
     /// The tables that are being swapped, whose new epochs routers must not learn yet.
@@ -171,10 +184,11 @@ struct Operations: RecordOwner, Sendable {
         return pausedOperation(holding: parent.record)
     }
 
-    /// Whether the operation's parent was cancelled, but the operation itself has not been yet.
+    /// Whether the operation's parent was cancelled, but the operation itself has not been yet. The parts that a parent
+    /// starts in the step `declining` are its rollback, and continue.
     func losesParent(_ record: OperationRecord) -> Bool {
-        !record.isCancelled && record.parent != .none
-            && records[record.parent]?.record.isCancelled == true
+        guard !record.isCancelled, let parent = records[record.parent]?.record else { return false }
+        return parent.isCancelled && parent.step != .declining
     }
 
     // MARK: Requests of operators

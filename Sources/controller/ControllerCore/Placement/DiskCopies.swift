@@ -32,9 +32,3 @@ struct DiskCopies: Sendable {
         (loads[target.diskID] ?? 0) + bytes <= Self.sharedBytesMax
     }
 }
-
-extension RuntimeSettings {
-    /// The most replica copies that may run when one starts that repairs no loss. No group is at risk meanwhile, so such
-    /// copies do not use every disk at once.
-    var plannedCopiesMax: Int { min(4, Int(self[.replacementsMax])) }
-}

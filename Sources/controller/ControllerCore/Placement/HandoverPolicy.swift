@@ -9,10 +9,17 @@ struct HandoverPolicy {
     /// allowed.
     private let generalObjection: String?
 
-    init(_ cluster: ClusterRecords, from source: GroupID, forcesCopy: Bool = false) {
+    /// Pass the shard's `table` when a target is chosen. A new group on the source's disks has the kind of the source,
+    /// which is not that of a table whose engine or replica count changes.
+    init(
+        _ cluster: ClusterRecords, from source: GroupID, for table: Table? = nil,
+        forcesCopy: Bool = false
+    ) {
         (self.cluster, self.source) = (cluster, source)
         if forcesCopy {
             generalObjection = "a copy was requested"
+        } else if let table, let group = cluster.groups[source], group.kind != GroupKind(table) {
+            generalObjection = "the groups differ in engine or replicas"
         } else if !cluster.settings.allowsHandovers {
             generalObjection = "the controller setting moves.handover is off"
         } else {

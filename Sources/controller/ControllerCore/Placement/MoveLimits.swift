@@ -14,7 +14,14 @@ struct MoveLimits {
         guard cluster.serving(owner.group) != nil else {
             return "group \(owner.group) has no serving leader"
         }
+        for shard in [work.shard, work.moving, work.neighbour]
+        where cluster.verdicts.disputes[shard] != nil {
+            return "the replicas of shard \(shard) differ, and no majority agrees (RK042)"
+        }
         guard work.moving != .none else { return nil }
+        if let reader = reader(of: work), cluster.verdicts.isOutvoted(reader.replica) {
+            return "the leader of group \(work.source) has wrong records (RK042)"
+        }
         if let former = cluster.formerShard(inTheWayOf: work) {
             return
                 "group \(former.group) must first delete its former copy of shard \(former.shard)"
@@ -94,10 +101,13 @@ struct MoveLimits {
     /// Returns the disks that a move uses: the source leader's disk, which it reads, and the disks of the target group,
     /// which it writes.
     private func placements(of work: ShardWork) -> [Placement] {
-        let reader = cluster.groups[work.source]?.record.placements.first {
+        let writers = cluster.groups[work.target]?.record.placements ?? []
+        return (reader(of: work).map { [$0] } ?? []) + writers
+    }
+
+    private func reader(of work: ShardWork) -> Placement? {
+        cluster.groups[work.source]?.record.placements.first {
             $0.node == cluster.serving(work.source)
         }
-        let writers = cluster.groups[work.target]?.record.placements ?? []
-        return (reader.map { [$0] } ?? []) + writers
     }
 }

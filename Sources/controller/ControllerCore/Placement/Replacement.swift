@@ -57,7 +57,7 @@ extension ClusterRecords {
         }
         var placer = ReplicaPlacer(sites, reservedPercent: runtime[.disksReserved])
         for group in groups.elements.map(\.stored) + groups.planned {
-            for placement in group.group.placements { placer.reserve(placement) }
+            placer.reserve(group: group.group.placements)
             for placement in group.others { placer.reserve(extra: placement) }
         }
         for status in operations.open where !status.isProposed {

@@ -8,8 +8,8 @@ import ShardCore
 struct ReplicaPlacer: Sendable {
     /// Breaks ties between nodes that spread a group over zones and hosts equally well.
     enum Preference: Sendable {
-        /// Replaces a lost node. Prefers the former spare that already took over from it, then any
-        /// spare, so that one spare replaces one node.
+        /// Replaces a lost node. Prefers the former spare that already took over from it, or any spare if
+        /// there is none, so that one spare replaces one node.
         case standIn
         /// Used for moved or added replicas. Spares rank below other nodes.
         case share
@@ -142,6 +142,8 @@ struct ReplicaPlacer: Sendable {
     /// The nodes that may receive the replica although the group lists a hint store on them, because that store or a
     /// cancelled copy is about to be removed. A quorum group lists a new replica among its hint stores.
     private var vacated: [NodeID] = []
+    /// The replicas of each group, including those that `form` has chosen.
+    private var groups: [[Placement]] = []
 
     init(_ sites: [Site], reservedPercent: UInt64) {
         for site in sites { self.sites.set(site, for: site.node) }
@@ -158,6 +160,12 @@ struct ReplicaPlacer: Sendable {
             if isReceiving { site.disks[Int(placement.disk)].isReceiving = true }
         }
         if bytes > 0 { expect(bytes, at: placement) }
+    }
+
+    /// Counts the replicas of a group.
+    mutating func reserve(group placements: [Placement]) {
+        for placement in placements { reserve(placement) }
+        groups.append(placements)
     }
 
     /// Counts a replica that owns no data, such as a hint store.
@@ -247,11 +255,25 @@ struct ReplicaPlacer: Sendable {
                 best.add((fill, disk.totalBytes, placement), rank: rank, fullness: disk.fullness)
             }
         }
+        let shared = wish.group == .none ? sharedGroups(with: wish.beside) : [:]
+        // The survivors of a group serve its repair, so a node's groups should have different members. Three groups on
+        // the same nodes are welcome, since they allow handovers, and each of the nodes can lead one.
+        func repeats(_ place: Placement) -> Int { (shared[place.node] ?? 0) / 3 }
         // Among similarly full disks, the largest has the most free space.
         let chosen = best.emptiest.min {
-            ($0.fill, $1.diskBytes, $0.place.node) < ($1.fill, $0.diskBytes, $1.place.node)
+            ($0.fill, $1.diskBytes, repeats($0.place), $0.place.node)
+                < ($1.fill, $0.diskBytes, repeats($1.place), $1.place.node)
         }
         return (chosen?.place, skipped)
+    }
+
+    /// Returns how many groups each node shares with at least one of `nodes`. For look-up only.
+    private func sharedGroups(with nodes: [NodeID]) -> [NodeID: Int] {
+        var counts: [NodeID: Int] = [:]
+        for group in groups where group.contains(where: { nodes.contains($0.node) }) {
+            for placement in group { counts[placement.node, default: 0] += 1 }
+        }
+        return counts
     }
 
     /// Chooses and reserves disks for the replicas of a new group. Returns fewer than `count` if
@@ -269,6 +291,7 @@ struct ReplicaPlacer: Sendable {
             reserve(placement, bytes: bytes)
             placements.append(placement)
         }
+        groups.append(placements)
         return placements
     }
 
@@ -309,8 +332,8 @@ struct ReplicaPlacer: Sendable {
     }
 
     /// Returns a placer for a copy that need not wait for the target of `plan`. It has only the disks that can start the
-    /// copy now, on nodes that are as good a place for the replica, and no further spare. `members` are the nodes of
-    /// the group's other replicas.
+    /// copy now, on nodes that are as good a place for the replica. `members` are the nodes of the group's other
+    /// replicas.
     func withIdleDisks(
         insteadOf plan: Replacement, beside members: [NodeID], isIdle: (Placement) -> Bool
     )
@@ -322,7 +345,7 @@ struct ReplicaPlacer: Sendable {
         for site in sites.elements {
             let isAsGood =
                 site.node == plan.node
-                || site.objection == nil && !site.isSpare && !site.hasFailedCopy
+                || site.objection == nil && !site.hasFailedCopy
                     && !site.isDoubtful(for: members)
                     && site.location.overlap(with: others) <= overlapMax
             let idle = site.disks.indices.filter { index in
@@ -383,9 +406,14 @@ struct ReplicaPlacer: Sendable {
 
     private func preference(for site: Site, _ wish: Constraints) -> Int {
         switch wish.preference {
-        case .standIn: site.node == wish.heir ? 0 : site.isSpare ? 1 : 2
-        case .share: site.isSpare ? 1 : 0
-        case .newGroup: 0
+        case .standIn:
+            guard site.isSpare, site.node != wish.heir else {
+                return site.node == wish.heir ? 0 : 2
+            }
+            // The heir may share a zone with one group, which is no reason to spend and fill another spare.
+            return sites[wish.heir].map { $0.objection == nil } == true ? 3 : 1
+        case .share: return site.isSpare ? 1 : 0
+        case .newGroup: return 0
         }
     }
 

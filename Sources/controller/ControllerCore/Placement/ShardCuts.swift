@@ -65,6 +65,28 @@ struct ShardCuts {
             isSequential: pattern == .writesInOrder || pattern == .readsInOrder)
     }
 
+    /// Returns the split keys that divide the shard's bytes in known shares, whether or not it has requests: the
+    /// quantiles of its size report, or the eighths of a HASH shard.
+    func bySize(_ size: ShardReport, _ load: ShardLoad?) -> [KeyProfile.Cut] {
+        var points: [(key: Bytes?, below: Int)] = []
+        if let bounds = virtualRanges {
+            for part in 1..<8 {
+                let count = bounds.count * part / 8
+                points.append(
+                    (boundary(bounds.lowerBound + count), count * Self.whole / max(1, bounds.count))
+                )
+            }
+        } else {
+            for mark in size.spread.marks { points.append((cut(near: mark.key), Int(mark.below))) }
+            if let middle = size.middle { points.append((cut(near: middle), Self.whole / 2)) }
+        }
+        return points.compactMap { point -> KeyProfile.Cut? in
+            guard let key = point.key else { return nil }
+            let loadBelow = load?.spread.below(key).map { Int($0) } ?? point.below
+            return KeyProfile.Cut(key: key, loadBelow: loadBelow, bytesBelow: point.below)
+        }
+    }
+
     /// Returns a key that halves the shard, for use when no request keys were sampled: the middle virtual range of a
     /// HASH shard, or else the median key by size if that key is too long to be sampled. Returns nil otherwise.
     func unsampledMiddle(_ size: ShardReport?) -> Bytes? {

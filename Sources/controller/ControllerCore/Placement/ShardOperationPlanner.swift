@@ -215,11 +215,29 @@ public struct ShardOperationPlanner {
         let table = try activeTable(of: shard)
         try checkFree(shard)
         try checkBounds(shard.range)
-        let size = cluster.shards.size(of: shard.id)
-        let load = cluster.loads.operations(of: id)
         let choice = try cluster.shardTargets.choose(
-            target, for: table, from: shard.group, bytes: size?.bytes ?? 0, operations: load,
-            forcesCopy: forcesCopy, now: now)
+            target, for: table, from: shard.group, bytes: cluster.shards.bytes(of: [shard]),
+            operations: cluster.loads.operations(of: id), forcesCopy: forcesCopy, now: now)
+        return try move(of: shard, of: table, to: choice, forcesCopy: forcesCopy)
+    }
+
+    /// Plans one move of the alteration `parent`. `table` has the engine and replica count that the shard is to get.
+    func plan(
+        moveOf shard: Shard, of table: Table, to choice: TargetChoice, asPartOf parent: OperationID
+    )
+        throws(DatabaseError) -> ShardPlan
+    {
+        try checkFree(shard, parent: parent)
+        try checkBounds(shard.range)
+        return try move(of: shard, of: table, to: choice, forcesCopy: false)
+    }
+
+    private func move(of shard: Shard, of table: Table, to choice: TargetChoice, forcesCopy: Bool)
+        throws(DatabaseError) -> ShardPlan
+    {
+        let id = shard.id
+        let size = cluster.shards.size(of: id)
+        let load = cluster.loads.operations(of: id)
         try checkSpace(for: shard.range, in: choice.group)
         var plan = ShardPlan(
             kind: .move,
@@ -297,7 +315,8 @@ public struct ShardOperationPlanner {
     // MARK: Copy or handover
 
     private func chooseMethod(of plan: inout ShardPlan, to target: TargetChoice, forcesCopy: Bool) {
-        let policy = HandoverPolicy(cluster, from: plan.work.source, forcesCopy: forcesCopy)
+        let policy = HandoverPolicy(
+            cluster, from: plan.work.source, for: plan.table, forcesCopy: forcesCopy)
         let method = policy.method(for: target)
         plan.method = method
         plan.forcesCopy = forcesCopy
@@ -323,12 +342,8 @@ public struct ShardOperationPlanner {
         return table
     }
 
-    private func checkFree(_ shard: Shard) throws(DatabaseError) {
-        if let running = cluster.operations.working(on: shard.id)
-            ?? cluster.operations.swapping(shard.table)
-        {
-            throw cluster.isWorkedOn("shard \(shard.id)", running)
-        }
+    private func checkFree(_ shard: Shard, parent: OperationID = .none) throws(DatabaseError) {
+        try cluster.checkFree(shard, parent: parent)
         guard let group = cluster.groups[shard.group] else { return }
         guard group.record.isRaftGroup else {
             throw DatabaseError(

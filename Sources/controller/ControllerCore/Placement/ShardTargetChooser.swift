@@ -23,7 +23,7 @@ struct ShardTargetChooser {
         operations: UInt64, isForRelief: Bool = false, forcesCopy: Bool = false, now: Instant
     ) throws(DatabaseError) -> TargetChoice {
         let placer = cluster.placer(now: now)
-        let handover = HandoverPolicy(cluster, from: source, forcesCopy: forcesCopy)
+        let handover = HandoverPolicy(cluster, from: source, for: table, forcesCopy: forcesCopy)
         switch target {
         case .group(let id), .found(let id):
             let space: ReplicaPlacer.SpaceRequirement =
@@ -37,6 +37,65 @@ struct ShardTargetChooser {
             return try chooseAny(
                 for: table, from: source, bytes: bytes, operations: operations,
                 isForRelief: isForRelief, handover, in: placer)
+        }
+    }
+
+    /// Chooses one group of the kind of `table` for `shards`, which all leave one group of another kind, and reserves
+    /// their space in `placer`. The groups in `taken` are not considered.
+    func choose(
+        forAll shards: [Shard], of table: Table, except taken: [GroupID],
+        in placer: inout ReplicaPlacer
+    ) throws(DatabaseError) -> TargetChoice {
+        let (source, bytes) = (shards[0].group, cluster.shards.bytes(of: shards))
+        let handover = HandoverPolicy(cluster, from: source, for: table)
+        let domains = FailureDomains(cluster.nodes)
+        let candidates = cluster.groups.elements.filter { group in
+            let id = group.record.id
+            return group.kind == GroupKind(table) && !taken.contains(id)
+                && objection(to: group, bytes: bytes, handover, in: placer) == nil
+                && addedRisk(on: group.record.placements, over: source, domains) == nil
+                && ShardAllocator.lackOfSpace(
+                    for: shards.map(\.range), on: shards.map { _ in id }, cluster) == nil
+        }
+        let homes = groupsOfPartners(of: shards)
+        func rank(_ group: GroupStatus) -> (Int, UInt64, GroupID) {
+            let id = group.record.id
+            return (homes.contains(id) ? 0 : 1, cluster.shards.bytes(in: id), id)
+        }
+        if let group = candidates.min(by: { rank($0) < rank($1) }) {
+            for placement in group.record.placements { placer.expect(bytes, at: placement) }
+            return TargetChoice(group: group.record.id)
+        }
+        let placements = try placementsOfNewGroup(for: table, bytes: bytes, in: placer)
+        if let domain = addedRisk(on: placements, over: source, domains) {
+            throw DatabaseError(
+                .refused,
+                "a new group of \(table.replicas) replicas would stop with \(domain.description), "
+                    + "whose loss group \(source) survives; add a node in another \(domain.kind.rawValue)"
+            )
+        }
+        for placement in placements { placer.reserve(placement, bytes: bytes) }
+        return TargetChoice(group: .none, formsOn: placements)
+    }
+
+    /// Returns the groups with shards that transactions may use together with `shards`.
+    private func groupsOfPartners(of shards: [Shard]) -> Set<GroupID> {
+        let policy = cluster.keyspace
+        let kept = Set(shards.filter { !policy.allowsSplit(of: $0) }.map(\.table))
+        let related = kept.union(kept.flatMap { cluster.tables.colocated.memberIDs(with: $0) })
+        return Set(cluster.shards.elements.filter { related.contains($0.table) }.map(\.group))
+    }
+
+    /// Returns a zone or host whose loss would stop a group on `placements`, if `source` survives the loss of any one.
+    private func addedRisk(
+        on placements: [Placement], over source: GroupID, _ domains: FailureDomains
+    ) -> FailureDomain? {
+        let before = cluster.groups[source]?.record.placements ?? []
+        // Fewer than three replicas survive no loss, although they count as having no risk.
+        guard before.count >= 3 else { return nil }
+        let known = domains.risks(of: [(source, before.map(\.node))]).map(\.domain.kind)
+        return domains.risks(of: [(.none, placements.map(\.node))]).map(\.domain).first {
+            !known.contains($0.kind)
         }
     }
 
@@ -80,9 +139,7 @@ struct ShardTargetChooser {
         return lackOfDiskSpace(group, bytes: work.bytes, space, in: others)
     }
 
-    private func kind(_ table: Table) -> String {
-        "\(table.engine) groups of \(table.replicas) replicas"
-    }
+    private func kind(_ table: Table) -> String { GroupKind(table).description }
 
     /// Refuses an explicitly requested group if it cannot accept the shard.
     private func check(

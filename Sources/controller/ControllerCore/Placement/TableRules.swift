@@ -51,9 +51,8 @@ enum TableRules {
                 .invalidRequest,
                 "a quorum table must have 1 to 5 replicas, not \(replicas)")
         }
-        if quorum == nil, let replicas, ![1, 3, 5].contains(replicas) {
-            return DatabaseError(
-                .invalidRequest, "a table must have 1, 3 or 5 replicas, not \(replicas)")
+        if quorum == nil, let replicas, let error = objection(toReplicas: Int(replicas)) {
+            return error
         }
         switch partitioning {
         case .hash(let count, _):
@@ -75,6 +74,13 @@ enum TableRules {
                 .compactMap { $0.sizeError(recordBytesMax: recordBytesMax) }
                 .first
         }
+    }
+
+    /// Returns why a Raft table cannot have this many replicas, or nil if it can.
+    static func objection(toReplicas count: Int) -> DatabaseError? {
+        [1, 3, 5].contains(count)
+            ? nil
+            : DatabaseError(.invalidRequest, "a table must have 1, 3 or 5 replicas, not \(count)")
     }
 
     static func isValid(_ name: String) -> Bool {

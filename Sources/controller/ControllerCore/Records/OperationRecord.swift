@@ -81,6 +81,9 @@ public struct OperationRecord: Hashable, Sendable {
         case verifyTables = 20
         /// Drains the nodes that are to leave the cluster, one at a time. Runs the step `forming`, then `moving`.
         case decommission = 21
+        /// Changes the engine or the replica count of tables, with one `move` for each shard. Runs the step `moving`,
+        /// then `declining` if it is cancelled. Format version 8.
+        case alterTables = 22
 
         /// Whether an operation of this kind adds one new replica to a group.
         var bringsReplica: Bool { self == .replaceReplica || self == .addReplica }
@@ -129,7 +132,7 @@ public struct OperationRecord: Hashable, Sendable {
         /// This is the only step of a move during which clients wait.
         case switching = 23
         /// The operation is being aborted. In a move, the target promises to refuse the shard, and the source serves it
-        /// again. Restores and table swaps also roll back in this step.
+        /// again. Restores, table swaps and alterations also roll back in this step.
         case declining = 24
         /// The target copies the records, and serves requests with the help of the source.
         case copying = 25
@@ -190,6 +193,8 @@ public struct OperationRecord: Hashable, Sendable {
     public internal(set) var swap: SwapRecord?
     /// The state of a `verifyTables`. It is nil for other kinds.
     public internal(set) var verification: VerificationRecord?
+    /// The state of an `alterTables`. It is nil for other kinds.
+    public internal(set) var alteration: AlterationRecord?
     /// The nodes of a `decommission`.
     public internal(set) var leaving: [LeavingNode] = []
 
@@ -263,6 +268,7 @@ public struct OperationRecord: Hashable, Sendable {
         restore?.encode(into: &writer)
         swap?.encode(into: &writer)
         verification?.encode(into: &writer)
+        alteration?.encode(into: &writer)
         if kind == .decommission { writer.write(list: leaving) { $1.encode(into: &$0) } }
         work?.method?.encode(into: &writer)
     }
@@ -299,6 +305,8 @@ public struct OperationRecord: Hashable, Sendable {
             swap = try SwapRecord(from: &reader)
         } else if kind == .verifyTables {
             verification = try VerificationRecord(from: &reader)
+        } else if kind == .alterTables {
+            alteration = try AlterationRecord(from: &reader)
         } else if kind == .decommission {
             leaving = try reader.readList(elementBytesMin: 7, LeavingNode.init(from:))
         } else {

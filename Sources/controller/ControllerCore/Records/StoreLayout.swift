@@ -15,7 +15,8 @@
 //                      For `setting/upgrade.since` and `setting/upgrade.closing`, see `FormatUpgrade`
 // operation/ID         an `OperationRecord`
 // retired/ID           a `RetiredReplica`, by replica id
-// copy/ID              of replica ID, while it is an unconfirmed copy: its group id 4
+// copy/ID              of replica ID, while it is an unconfirmed copy: its group id 4, `UnconfirmedTables`
+// dispute/ID           of shard ID: a `ShardDispute`
 // former/ID            a `FormerShard`, by operation id
 // held/ID              a node that is given no replicas; no value
 // decision/NUMBER      a `Decision`; NUMBER is 8 bytes, big-endian
@@ -86,6 +87,7 @@ public enum StoreKey {
     static let stopPrefix = Bytes("stop/".utf8)
     static let zoneWaitPrefix = Bytes("zone-wait/".utf8)
     static let copyPrefix = Bytes("copy/".utf8)
+    static let disputePrefix = Bytes("dispute/".utf8)
     static let routerPrefix = Bytes("router/".utf8)
 
     static func node(_ id: NodeID) -> Bytes { key(nodePrefix, id.rawValue) }
@@ -99,6 +101,7 @@ public enum StoreKey {
     static func retired(_ id: ReplicaID) -> Bytes { key(retiredPrefix, id.rawValue) }
     public static func former(_ id: OperationID) -> Bytes { key(formerPrefix, id.rawValue) }
     static func copy(_ id: ReplicaID) -> Bytes { key(copyPrefix, id.rawValue) }
+    static func dispute(_ id: ShardID) -> Bytes { key(disputePrefix, id.rawValue) }
     static func held(_ id: NodeID) -> Bytes { key(heldPrefix, id.rawValue) }
     public static func setting(_ name: String) -> Bytes { settingPrefix + Bytes(name.utf8) }
     static func history(_ id: ShardID) -> Bytes { key(historyPrefix, id.rawValue) }
@@ -294,7 +297,8 @@ public struct DurableState {
     public var operations: [OperationRecord] = []
     public var retired: [RetiredReplica] = []
     var former: [FormerShard] = []
-    var copies: [(replica: ReplicaID, group: GroupID)] = []
+    var copies: [(replica: ReplicaID, group: GroupID, tables: UnconfirmedTables)] = []
+    var disputes: [ShardDispute] = []
     var held: [NodeID] = []
     public var decisions: [Decision] = []
     public var settings: [(name: String, value: String)] = []
@@ -451,10 +455,13 @@ public struct DurableState {
         } else if key.starts(with: StoreKey.zoneWaitPrefix) {
             zoneWaits.append((NodeID(StoreKey.number(of: key)), try StoredTimer.start(in: value)))
         } else if key.starts(with: StoreKey.copyPrefix) {
-            let group = try ByteReader.decode(value) { (reader) throws(DatabaseError) -> GroupID in
-                try reader.read()
+            let (group, tables) = try ByteReader.decode(value) {
+                (reader) throws(DatabaseError) -> (GroupID, UnconfirmedTables) in
+                (try reader.read(), try UnconfirmedTables(from: &reader))
             }
-            copies.append((ReplicaID(StoreKey.number(of: key)), group))
+            copies.append((ReplicaID(StoreKey.number(of: key)), group, tables))
+        } else if key.starts(with: StoreKey.disputePrefix) {
+            disputes.append(try ByteReader.decode(value, ShardDispute.init(from:)))
         } else if key == StoreKey.repairPause {
             repairPause = try StoredTimer.start(in: value)
         } else if key.starts(with: StoreKey.probationPrefix) {

@@ -30,6 +30,9 @@ extension ClusterView {
         guard group.record.state == .active, group.stored.isComplete else {
             return "group \(group.record.id) is being formed"
         }
+        if verdicts.disputes.elements.contains(where: { $0.group == group.record.id }) {
+            return "the replicas of group \(group.record.id) differ"
+        }
         return serves(group) ? nil : lackOfService(group)
     }
 

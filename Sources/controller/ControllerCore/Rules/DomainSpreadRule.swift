@@ -21,7 +21,7 @@ struct DomainSpreadRule: Rule {
         else { return [] }
         let running = cluster.runningReplacements
         var slots = cluster.runtime.plannedCopiesMax - Repair.slotsUsed(by: running)
-        var receiving = running.map(\.new)
+        var copies = DiskCopies(running, bytes: cluster.bytesToCopy(of:))
         var searches = Self.searchesMax
         var proposals: [Proposal] = []
         let stops = cluster.stops(of: .repair, now: now).filter { $0.work == nil }
@@ -42,11 +42,10 @@ struct DomainSpreadRule: Rule {
                         action: .noteOnce(.group(id), nodes: [old.node]), origin: .repair,
                         reason: "repair of group \(id): \(error.message)"))
             case .success(let plan):
-                guard mode == .propose || !receiving.contains(where: plan.new.sharesDisk) else {
-                    continue
-                }
+                let bytes = cluster.bytesToCopy(of: id)
+                guard mode == .propose || copies.admits(bytes, to: plan.new) else { continue }
                 slots -= 1
-                receiving.append(plan.new)
+                copies.add(bytes, to: plan.new)
                 search.take(plan)
                 proposals.append(
                     Proposal(action: .replica(plan), origin: .repair, reason: search.reason(plan)))

@@ -30,13 +30,15 @@ struct LogTailRule: Rule {
             return []
         }
         let logs = findLogs(in: cluster)
-        guard cluster.hasFreeSlot(.largeShard), cluster.rules.repair.pauseReason == nil,
-            let log = logs.first(where: { isDue($0, in: cluster) })
+        guard !logs.isEmpty, cluster.hasFreeSlot(.largeShard),
+            cluster.rules.repair.pauseReason == nil
         else { return [] }
+        let limits = GroupSizeLimits(cluster)
+        guard let log = logs.first(where: { isDue($0, limits, in: cluster) }) else { return [] }
         // One plan per evaluation: each walks over all shards.
         watches[log.shard.id]?.retryAt = cluster.now + Self.retryInterval
         // A failure is not a refusal, which would also hold back the rules that enforce the limits.
-        guard let plan = planCut(of: log, among: logs, in: cluster) else { return [] }
+        guard let plan = planCut(of: log, among: logs, limits, in: cluster) else { return [] }
         let reason =
             "\(cluster.title(of: log.shard)) has \(quantity(log.size.bytes)) and grows at its end"
         return [Proposal(action: .shards(plan), origin: .largeShard, reason: reason)]
@@ -64,16 +66,21 @@ struct LogTailRule: Rule {
     }
 
     /// Returns the size to which a shard that grows at its end may grow before its tail is split off to another group.
-    /// That is half of the size difference that `GroupBytesGoal` tolerates, or less on small disks, but at least
-    /// `merge.bytes`, so that the shards are not merged again.
-    private func pieceBytes(in group: GroupID, _ cluster: any ClusterView) -> UInt64 {
-        let allowed = cluster.capacity(of: group)?.bytesAllowed ?? UInt64.max
-        return max(cluster.runtime[.mergeBytes], min(cluster.runtime[.splitBytes], allowed) / 4)
+    /// That is half of the size difference that `GroupBytesGoal` tolerates, or less if groups must be small, but at
+    /// least `merge.bytes`, so that the shards are not merged again.
+    private func pieceBytes(in id: GroupID, _ limits: GroupSizeLimits, _ cluster: any ClusterView)
+        -> UInt64
+    {
+        let allowed = cluster.capacity(of: id)?.bytesAllowed ?? .max
+        let forRepair = cluster.groups[id].flatMap { limits.bytesForRepair(of: $0.record) } ?? .max
+        return max(
+            cluster.runtime[.mergeBytes],
+            min(cluster.runtime[.splitBytes] / 4, allowed / 4, forRepair / 2))
     }
 
-    private func isDue(_ log: Log, in cluster: any ClusterView) -> Bool {
+    private func isDue(_ log: Log, _ limits: GroupSizeLimits, in cluster: any ClusterView) -> Bool {
         let (shard, now) = (log.shard, cluster.now)
-        guard log.size.bytes > pieceBytes(in: shard.group, cluster),
+        guard log.size.bytes > pieceBytes(in: shard.group, limits, cluster),
             let watch = watches[shard.id], now >= watch.retryAt,
             cluster.rate(of: shard.group, now: now) != nil,
             cluster.operations.working(on: shard.id) == nil,
@@ -85,14 +92,15 @@ struct LogTailRule: Rule {
         return cluster.hasCooledDown(shard.id, for: .splitQuiet)
     }
 
-    private func planCut(of log: Log, among logs: [Log], in cluster: any ClusterView) -> ShardPlan?
-    {
+    private func planCut(
+        of log: Log, among logs: [Log], _ limits: GroupSizeLimits, in cluster: any ClusterView
+    ) -> ShardPlan? {
         let shard = log.shard
         guard let table = cluster.tables[shard.table], table.state == .active,
             table.partitioning == .range,
             let cut = ShardCuts(shard: shard, table: table).cut(near: log.newest),
             let staying = cluster.shards.bytesBelow(cut, in: shard.id), staying >= Self.stayingMin,
-            let to = target(for: table, from: shard.group, among: logs, in: cluster)
+            let to = target(for: table, from: shard.group, among: logs, limits, in: cluster)
         else { return nil }
         var request = SplitRequest(table: table.name, shard: shard.id, at: cut, to: to)
         request.movesLower = false
@@ -111,34 +119,36 @@ struct LogTailRule: Rule {
         }.compactMap(\.record.work?.target)
     }
 
-    /// Chooses the target group for a shard's tail: the smallest group with space for `pieceBytes`, counting that much
-    /// extra for each growing shard that it already has. If none has space and the source is nearly full, a new group
-    /// may be chosen. Returns nil if the tail should stay in `source`.
+    /// Chooses the target group for a shard's tail among those with space for `pieceBytes`, counting that much extra for
+    /// each growing shard that a group already has. The group on the emptiest nodes wins, so that growth fills new nodes
+    /// without a copy, and then the smallest. If none has space and the source is nearly full, a new group may be
+    /// chosen. Returns nil if the tail should stay in `source`.
     private func target(
-        for table: Table, from source: GroupID, among logs: [Log], in cluster: any ClusterView
+        for table: Table, from source: GroupID, among logs: [Log], _ limits: GroupSizeLimits,
+        in cluster: any ClusterView
     ) -> MoveTarget? {
-        let piece = pieceBytes(in: source, cluster)
-        let isSourceFull = cluster.capacity(of: source)?.hasSpace(for: piece) == false
+        let piece = pieceBytes(in: source, limits, cluster)
+        let isSourceFull =
+            cluster.groups[source].map { !limits.hasSpace(for: piece, in: $0.record) } ?? false
         let tailGroups = logs.map(\.shard.group) + recentTargets(in: cluster)
-        var best: (bytes: UInt64, group: GroupID)?
+        var best: (nodeBytes: UInt64, bytes: UInt64, group: GroupID)?
         for group in cluster.groupsWithSpace(for: piece, of: table, except: source)
         where cluster.obstacle(in: group) == nil {
             let id = group.record.id
-            let tails = tailGroups.count(where: { $0 == id })
-            let bytes = cluster.shards.bytes(in: id) + UInt64(tails) * piece
-            if best.map({ bytes < $0.bytes }) ?? true { best = (bytes, id) }
+            let growth = UInt64(tailGroups.count(where: { $0 == id })) * piece
+            let bytes = cluster.shards.bytes(in: id) + growth
+            let nodeBytes = limits.bytes(onNodesOf: group.record) + growth
+            guard best.map({ (nodeBytes, bytes) < ($0.nodeBytes, $0.bytes) }) ?? true,
+                limits.hasSpace(for: growth + piece, in: group.record)
+            else { continue }
+            best = (nodeBytes, bytes, id)
         }
         if let best {
             let isCramped = isSourceFull || cluster.space.headroom(in: source) < piece
             guard isCramped || best.bytes < cluster.shards.bytes(in: source) else { return nil }
             return .found(best.group)
         }
-        // The source is about to become large, which justifies a new group.
-        guard isSourceFull,
-            let choice = try? cluster.shardTargets.choose(
-                .any, for: table, from: source, bytes: piece, operations: 0, isForRelief: false,
-                forcesCopy: false, now: cluster.now)
-        else { return nil }
-        return choice.group == .none ? MoveTarget.new : MoveTarget.found(choice.group)
+        // The source is about to become too large, which justifies a new group. Naming no node leaves the spares alone.
+        return isSourceFull ? .newOn([]) : nil
     }
 }

@@ -27,13 +27,6 @@ struct Repair: Sendable {
         /// The remaining grace period in which the group can wait for the replica's node to return, or nil if it cannot
         /// wait.
         var graceLeft: Nanoseconds?
-
-        /// Whether `left` is repaired before `right`. Groups for which no node was found come last,
-        /// so that they do not starve the others.
-        static func isUrgent(_ left: Damage, _ right: Damage) -> Bool {
-            (left.triedAt, left.need.rawValue, left.good, left.group, left.old.node)
-                < (right.triedAt, right.need.rawValue, right.good, right.group, right.old.node)
-        }
     }
 
     /// The state that repair keeps from one pass to the next. The dictionaries are for look-up only.
@@ -104,8 +97,8 @@ struct Repair: Sendable {
         }
 
         plan = RepairPlan(
-            history.byUrgency(due), isSlow: failure.slowsRepair, postponedAt: history.postponedAt,
-            in: cluster)
+            history.byUrgency(due, bytes: cluster.bytesToCopy(of:)), isSlow: failure.slowsRepair,
+            postponedAt: history.postponedAt, in: cluster)
         delay(plan.postponed, .zoneMajority, cluster)
         let paused = cluster.operations.open.map(\.record).filter(cluster.operations.isHeldBack)
         hasWork = plan.claims.contains { claim in
@@ -134,13 +127,30 @@ struct Repair: Sendable {
 }
 
 extension Repair.History {
-    fileprivate func byUrgency(_ damages: [Repair.Damage]) -> [Repair.Damage] {
-        damages.map { damage in
+    /// Returns the damages in the order of their repair. Groups for which no node was found come last, so that they do
+    /// not starve the others.
+    ///
+    /// Among equally endangered groups, the largest of each node is first. Its copy ends last, and it gets the spare,
+    /// which then needs the least data from rebalancing. The others follow from the smallest up, so that none waits
+    /// for a copy that is longer than its own.
+    func byUrgency(_ damages: [Repair.Damage], bytes: (GroupID) -> UInt64) -> [Repair.Damage] {
+        let sizes = damages.map { bytes($0.group) }
+        // For look-up only.
+        var largest: [NodeID: UInt64] = [:]
+        for (damage, size) in zip(damages, sizes) {
+            largest[damage.old.node] = max(size, largest[damage.old.node] ?? 0)
+        }
+        return zip(damages, sizes).map { damage, size in
             var damage = damage
             let postponed = damage.graceLeft == nil ? nil : postponedAt[damage.group]
             damage.triedAt = max(triedAt[damage.group] ?? .origin, postponed ?? .origin)
-            return damage
-        }.sorted(by: Repair.Damage.isUrgent)
+            let turn = size == largest[damage.old.node] ? 0 : size + 1
+            let rank = (
+                damage.triedAt, damage.need.rawValue, damage.good, turn, damage.group,
+                damage.old.node
+            )
+            return (rank: rank, damage: damage)
+        }.sorted { $0.rank < $1.rank }.map(\.damage)
     }
 }
 

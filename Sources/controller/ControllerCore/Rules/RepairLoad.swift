@@ -3,11 +3,11 @@ import ShardCore
 
 /// Limits the repairs in which one node takes part, as a source or as the target.
 ///
-/// Each takes a share of the node's bandwidth, and of the 32 digests that a node computes at a time. A node has room for
-/// 4 large repairs, or up to 16 small ones.
+/// Each takes a share of the node's bandwidth, and of the 64 digests that a node computes at a time. A node has room for
+/// 8 large repairs, or up to 16 small ones.
 struct RepairLoad: Sendable {
-    private static let capacity = 32
-    private static let weights = 2...CopyComparison.attemptsMax
+    private static let capacity = 64
+    private static let weights = 4...CopyComparison.attemptsMax
 
     /// For look-up only.
     private var loads: [NodeID: Int] = [:]

@@ -16,6 +16,9 @@ struct RepairPlan: Sendable {
     /// How long a postponed repair waits before searching for a target node again, in case a node has joined the lost
     /// replica's zone.
     private static let postponement = Nanoseconds.seconds(10)
+    /// How many replicas of one node must need repair before they take a second spare when all other disks are busy.
+    /// That spare would be missing at the next failure, and has to be filled too.
+    private static let replicasForFurtherSpareMin = 3
 
     private(set) var acts: [Act] = []
     /// The groups that are about to be repaired, each with the node of its lost replica. Other operations leave these
@@ -50,6 +53,8 @@ struct RepairPlan: Sendable {
         var load = RepairLoad(open, in: cluster)
         // The spare chosen for each lost node in this pass.
         var heirs: [NodeID: NodeID] = [:]
+        // How many replicas of each node need repair. For look-up only.
+        let lost = Dictionary(damages.map { ($0.old.node, 1) }, uniquingKeysWith: +)
         // A group takes one change at a time.
         var seen: [GroupID] = []
         var freeSlots =
@@ -140,8 +145,14 @@ struct RepairPlan: Sendable {
                     !(isStandIn && queues.isSmall(with: plan.bytes, at: plan.new))
                 {
                     let members = group.record.placements.filter { $0 != damage.old }.map(\.node)
-                    let idle = candidates.withIdleDisks(
-                        insteadOf: plan, beside: members, isIdle: isIdle)
+                    let mayTakeSpare =
+                        mode == .auto
+                        && lost[damage.old.node, default: 0] >= Self.replicasForFurtherSpareMin
+                    let idle = candidates.withIdleDisks(insteadOf: plan, beside: members) { disk in
+                        isIdle(disk)
+                            && (mayTakeSpare || disk.node == plan.node
+                                || cluster.nodes[disk.node]?.record.isSpare == false)
+                    }
                     if case .success(let other) = search(among: idle), other.node != damage.old.node
                     {
                         (plan.node, plan.disk, plan.isSpare) = (

@@ -15,9 +15,10 @@ struct VerificationRule: Rule {
     private var hasReadRecords = false
 
     mutating func evaluate(_ cluster: any ClusterView) -> [Proposal] {
-        guard cluster.formatVersion >= .replicaComparisons else { return [] }
-        if !hasReadRecords { readRecords(cluster) }
+        let isComparing = cluster.formatVersion >= .replicaComparisons
+        if isComparing, !hasReadRecords { readRecords(cluster) }
         verdicts.prune(cluster.groups, cluster.shards, cluster.operations)
+        guard isComparing else { return [] }
         let transfers = verdicts.outvoted.elements.compactMap { transfer(from: $0, cluster) }
         guard isDue(cluster) else { return transfers }
         return transfers + [Proposal(action: .verify, reason: "all tables are verified regularly")]
@@ -65,7 +66,8 @@ struct VerificationRule: Rule {
         hasReadRecords = true
         let records = cluster.operations.elements.map(\.record)
         let next = OperationID(cluster.operations.next)
-        var seen: Set<ShardID> = []
+        // A stored dispute is newer than any verdict in these records.
+        var seen = Set(verdicts.disputes.elements.map(\.shard))
         for record in records.reversed() {
             guard let result = record.verification else { continue }
             if result.tableName == nil, record.isFinished,

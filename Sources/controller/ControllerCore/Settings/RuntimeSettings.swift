@@ -299,7 +299,7 @@ public enum RuntimeSetting: Int, CaseIterable, Sendable {
                 + "degraded; above half of it, repair replaces one replica at a time"
         case .replacementsMax:
             "maximum number of concurrent replica copies in the cluster; each disk receives one large "
-                + "copy at a time, and only repair runs more than 4"
+                + "copy at a time, and until this is set only repair runs more than 4"
         case .replicasMin:
             "minimum number of replicas for a new group when there are too few nodes for its "
                 + "table's replication factor; repair adds the others"
@@ -493,6 +493,13 @@ struct RuntimeSettings: Sendable {
 
     subscript(_ setting: RuntimeSetting) -> UInt64 {
         values[setting.rawValue] ?? defaults[setting.rawValue]
+    }
+
+    /// The most replica copies that may run when one starts that repairs no loss. No group is at risk meanwhile, so such
+    /// copies use more disks at once only if an operator has asked for that.
+    var plannedCopiesMax: Int {
+        let index = RuntimeSetting.replacementsMax.rawValue
+        return Int(values[index] ?? min(4, defaults[index]))
     }
 
     /// Returns the value, or nil while it is the setting's `unsetText`. Settings without one may not be asked, because

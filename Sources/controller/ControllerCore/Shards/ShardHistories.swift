@@ -36,13 +36,15 @@ enum ShardHistories {
             !(isJoined && work.moving == work.neighbour)
         {
             let hasMoved = isDone && !work.isReversed
+            // A shard cannot return to a group of its table's former kind, so an alteration gives it a new home.
+            let keepsHome = record.isAutomatic && cluster.operations.altering(work.table) == nil
             update(work.moving, in: &transaction, &cluster) { history in
                 history.movedAt = at
                 guard hasMoved else { return }
                 let home = history.home == .none ? work.source : history.home
-                history.home = !record.isAutomatic || home == work.target ? .none : home
+                history.home = !keepsHome || home == work.target ? .none : home
             }
-            if hasMoved, !record.isAutomatic {
+            if hasMoved, !keepsHome {
                 forgetHomes(leftBehindBy: work, in: &transaction, &cluster)
             }
         }

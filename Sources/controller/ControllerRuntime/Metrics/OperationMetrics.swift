@@ -10,7 +10,7 @@ struct OperationMetrics: Sendable {
     static let kinds: [OperationRecord.Kind] = [
         .replaceReplica, .addReplica, .replaceNode, .drain, .transfer, .split, .move, .merge,
         .rebalance, .backup, .verifyBackup, .backupData, .verifyData, .restoreTable, .drill,
-        .swapTables, .verifyTables, .decommission,
+        .swapTables, .verifyTables, .decommission, .alterTables,
     ]
     static let results: [OperationRecord.Step] = [.done, .cancelled, .failed]
     /// How many of the busiest groups, and of the busiest shards, have their load exported.
@@ -80,7 +80,7 @@ struct OperationMetrics: Sendable {
             "kvcontroller_copies", "Shards that are being copied.", shownBy: active)
         copiesThrottled = registry.gauge(
             "kvcontroller_copies_throttled",
-            "Copies slowed down because requests on their nodes take too long.", shownBy: active)
+            "Copies slowed down for clients or for a repair.", shownBy: active)
         copiedBytes = registry.counter(
             "kvcontroller_copied_bytes_total", "Keys and values copied between groups.")
         copiedRecords = registry.counter(

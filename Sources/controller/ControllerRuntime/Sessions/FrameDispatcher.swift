@@ -121,8 +121,10 @@ final class FrameDispatcher: ControllerSessionDelegate {
             session.registration = registration
             register(session)
         case .witness: witness.receive(try WitnessStatement(from: &reader), on: session)
-        case .nodeHeartbeat:
-            core.step(.heartbeat(id, try NodeHeartbeat(from: &reader)))
+        case .nodeHeartbeat, .briefHeartbeat:
+            var heartbeat = try NodeHeartbeat(from: &reader)
+            heartbeat.omitsSleeping = kind == .briefHeartbeat
+            core.step(.heartbeat(id, heartbeat))
         case .commandOutcomes:
             let outcomes = try CommandOutcome.list(from: &reader)
             core.step(.outcomes(id, outcomes))

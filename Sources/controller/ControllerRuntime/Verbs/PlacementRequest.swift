@@ -57,6 +57,14 @@ extension API.SwapTables: PlacementRequest {
     }
 }
 
+extension API.AlterTables: PlacementRequest {
+    func operation(in views: ClusterViews) throws(DatabaseError) -> OperationRequest {
+        var request = AlterationRequest(tables: names, replicas: replicas)
+        if let engine { request.engine = try EngineKind(argument: engine) }
+        return .alterTables(request)
+    }
+}
+
 extension API.Merge: PlacementRequest {
     func operation(in views: ClusterViews) -> OperationRequest {
         .merge(ShardID(shard), forcesCopy: copy == true)

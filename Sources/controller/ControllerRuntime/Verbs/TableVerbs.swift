@@ -25,6 +25,8 @@ struct TableVerbs {
         view.colocation?.tables = views.controller.tables.colocated.members(with: table.id).prefix(
             100
         ).map(\.name)
+        let mismatched = views.controller.records.mismatchedShardCount(of: table)
+        view.mismatchedShards = mismatched == 0 ? nil : mismatched
         call.succeed(view)
     }
 
@@ -74,13 +76,7 @@ struct TableVerbs {
         case let other:
             throw DatabaseError(.invalidRequest, "partitioning must be RANGE or HASH, not \(other)")
         }
-        let engine: EngineKind
-        switch (arguments.engine ?? "LSM").uppercased() {
-        case "LSM": engine = .lsm
-        case "BTREE": engine = .btree
-        case let other:
-            throw DatabaseError(.invalidRequest, "engine must be LSM or BTREE, not \(other)")
-        }
+        let engine = try EngineKind(argument: arguments.engine ?? "LSM")
         var replicas: UInt8?
         if let wanted = arguments.replicas {
             guard 1...5 ~= wanted else {
@@ -126,5 +122,16 @@ struct TableVerbs {
         return QuorumTableOptions(
             writes: arguments.write, reads: arguments.read, conflicts: conflicts,
             isSloppy: arguments.sloppy ?? false, isWeak: arguments.weak ?? false)
+    }
+}
+
+extension EngineKind {
+    /// Parses the argument `engine` of a call, in either case.
+    init(argument: String) throws(DatabaseError) {
+        let name = argument.uppercased()
+        guard let engine = Self.allCases.first(where: { $0.description == name }) else {
+            throw DatabaseError(.invalidRequest, "engine must be LSM or BTREE, not \(name)")
+        }
+        self = engine
     }
 }

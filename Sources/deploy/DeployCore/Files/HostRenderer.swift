@@ -10,6 +10,12 @@ extension Topology {
         desired.secrets = roles.flatMap { secrets(of: $0, on: host) }
         if !roles.isEmpty { desired.units = ["rangekeeper.target"] }
         for daemon in host.daemons { add(daemon, on: host, to: &desired) }
+        addOptionalServices(of: host, to: &desired)
+        return desired
+    }
+
+    /// Adds the services that run beside the host's daemons.
+    func addOptionalServices(of host: Host, to desired: inout DesiredHost) {
         if let haproxy, haproxy.host == host.name {
             HAProxyFiles(topology: self, host: host, haproxy: haproxy).add(to: &desired)
         }
@@ -20,7 +26,6 @@ extension Topology {
         if let prometheus, prometheus.host == host.name {
             PrometheusFiles(topology: self, host: host, prometheus: prometheus).add(to: &desired)
         }
-        return desired
     }
 
     public func ports(of host: Host) -> [DesiredPort] {

@@ -27,10 +27,10 @@ public struct HostService: Equatable, Sendable {
 extension Topology {
     /// The host's daemons and optional services, in starting order.
     public func services(on host: Host) -> [HostService] {
-        host.daemons.map { HostService($0, on: host.name) }
-            + desired(host).units.filter(ManagedService.optionalUnits.contains).map {
-                HostService(unit: $0, on: host.name)
-            }
+        var optional = DesiredHost()
+        addOptionalServices(of: host, to: &optional)
+        return host.daemons.map { HostService($0, on: host.name) }
+            + optional.units.map { HostService(unit: $0, on: host.name) }
     }
 
     /// Returns a query for the systemd units of the host's daemons and of all optional services.

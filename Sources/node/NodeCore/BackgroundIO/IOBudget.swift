@@ -1,20 +1,41 @@
 import KVBase
-import ShardCore
 
 /// Divides a disk's bandwidth among the classes of background work. After each step, a class waits for as long as the
-/// step's bytes take at its own rate, so a slow move never delays a repair. Rates are per second. Configured limits are
-/// in bytes, whereas the adaptive rate and its minimums are in `CopyCost` (bytes, with a minimum per record).
+/// step's bytes take at its own rate, so a slow move never delays a repair. Rates are in bytes per second.
+///
+/// Clients are protected by limits on the workers' time (`TimeShare`). Only work that those limits do not bind, or
+/// that never ends, has a lower rate beside clients.
 public struct IOBudget: Sendable {
+    /// How much clients need the node.
+    public enum Pressure: Equatable, Sendable {
+        case none
+        case clients
+        /// There are clients, and the workers are limited to `share` thousandths of the time, which is less than all.
+        case scarce(share: UInt64)
+
+        /// `timeLimit` is the workers' lowest limit in thousandths. One that recovers, or a generous quota, holds
+        /// nothing back.
+        public init(hasClients: Bool, timeLimit: UInt64?) {
+            guard hasClients else {
+                self = .none
+                return
+            }
+            self =
+                if let timeLimit, timeLimit < 1_000 { .scarce(share: timeLimit) } else { .clients }
+        }
+
+        public var isScarce: Bool { if case .scarce = self { true } else { false } }
+    }
+
     /// The highest `copy.rate`, which stands for no limit.
     public static let unlimited: UInt64 = 16 << 30
-    /// The minimum repair rate, in `CopyCost` per second. At this rate, 1 GiB of large records is copied in 43 s. With
-    /// the 10 s until repair starts, a group of that size is repaired within a minute, however busy its nodes are.
-    static let repairFloor: UInt64 = 24 << 20
-    /// The minimum repair rate in bytes per second, which applies even with a lower `copy.rate` or small records.
+    /// The minimum repair rate, which applies even with a lower `copy.rate`.
     static let repairLimitMin: UInt64 = 8 << 20
-    /// The minimum backup rate, in `CopyCost` per second. It is below the minimum for moves, because backups recur and
-    /// no operator waits for them.
-    static let backupFloor: UInt64 = 1 << 20
+    /// The maximum rate of copies on the event loop, where clients wait behind each step.
+    static let loopRateMax: UInt64 = 16 << 20
+    /// The rate that stands for a whole core in work whose time is not measured. That is steps on the event loop, and
+    /// backups, whose threads also upload the changes and so must not rest.
+    static let ratePerCore: UInt64 = 32 << 20
     /// The maximum rates of scans, in bytes per second: on an idle node, with clients, and with clients during a copy.
     /// Even an idle node has a limit, because scattered writes keep scans running forever.
     static let scanRateMax: (idle: UInt64, busy: UInt64, copying: UInt64) = (
@@ -23,20 +44,13 @@ public struct IOBudget: Sendable {
     /// The maximum rate of the expiry sweep, in bytes per second. It is enough for about 20,000 small expired records a
     /// second.
     private static let expiryRateMax: UInt64 = 64 << 20
-    /// The rate, in bytes per second, at or above which `isThrottled` reports no class of work as throttled.
-    private static let fullSpeed: UInt64 = 64 << 20
-    /// The adaptive rate from which `yieldsToClients` is false. It is below `unlimited`, because the rate reaches that
-    /// value only several adjustments after clients have left.
-    private static let unrestricted: UInt64 = 1 << 30
-    /// The minimum time between rate adjustments: two intervals of `advance`, less a margin for jitter. A rate change
-    /// takes that long to show in the p99 latency.
-    private static let adjustInterval = Nanoseconds.milliseconds(400)
+    /// The throughput from which copies count as running.
+    private static let movingRateMin: UInt64 = 2 << 20
+    /// The minimum time over which throughput is measured: two intervals of `advance`, less a margin for jitter.
+    private static let sampleInterval = Nanoseconds.milliseconds(400)
     private static let grantTime = Nanoseconds(1_000_000_000 / IOGrant.perSecond)
-    /// How long the client latency and rate limit reported by the other end of a copy stay in effect between its
-    /// responses.
+    /// How long the rate limit of the other end of a copy stays in effect between its responses.
     private static let peerMemory = Nanoseconds.seconds(2)
-    /// After client requests have stayed slow for this long, background work no longer counts as the cause.
-    private static let blameTime = Nanoseconds.seconds(30)
 
     /// A moving average of throughput.
     private struct Meter {
@@ -56,21 +70,14 @@ public struct IOBudget: Sendable {
         /// grant that is never charged does not block the class.
         var reservedUntil = Instant.origin
         var used = Meter()
-        /// The throughput of `used`, measured in `CopyCost` instead of bytes.
-        var cost = Meter()
-        /// The last step's `CopyCost` as a percentage of its bytes. It predicts the cost of the next step.
-        var costPerByte: UInt64 = 100
         var isActive = false
         var peerLimit = IOBudget.unlimited
     }
 
-    public private(set) var load = PeerLoad()
-    private var rateLimiter = IORateController()
+    public private(set) var copyRate = IOBudget.unlimited
+    public private(set) var pressure = Pressure.none
     private var accounts = IOClass.allCases.map { _ in Account() }
-    private var served = Meter()
-    private var lastPeer = (strain: UInt32(0), until: Instant.origin)
-    private var adjustedAt = Instant.origin
-    private var headroomAt = Instant.origin
+    private var sampledAt = Instant.origin
     private var expiringWrites = SweepWork()
     private let scrubLimit: UInt64
 
@@ -87,35 +94,24 @@ public struct IOBudget: Sendable {
     /// Sets the `copy.rate` limit, in bytes per second. A change resets the classes that obey it, ending their current
     /// waits, which can last minutes at a low rate.
     public mutating func setLimit(_ limit: UInt64) {
-        guard limit != load.limit else { return }
-        load = PeerLoad(strain: load.strain, limit: limit)
+        guard limit != copyRate else { return }
+        copyRate = limit
         for kind in IOClass.allCases where kind.obeysCopyRate { self[kind] = Account() }
     }
 
-    /// Updates the throughput measurements and the adaptive rate. Call it every `LatencyWindow.slice`. `strain` is the
-    /// clients' p99 latency as a percentage of its acceptable bound.
-    public mutating func advance(strain: UInt32, now: Instant) {
-        load = PeerLoad(strain: strain, limit: load.limit)
-        rateLimiter.observe(strain: max(strain, now < lastPeer.until ? lastPeer.strain : 0))
-        let elapsed = now - adjustedAt
-        guard elapsed >= Self.adjustInterval else { return }
+    /// Updates the throughput measurements. Call it every `BackgroundCPU.interval`.
+    public mutating func advance(_ pressure: Pressure, now: Instant) {
+        self.pressure = pressure
+        let elapsed = now - sampledAt
+        guard elapsed >= Self.sampleInterval else { return }
         for kind in IOClass.allCases {
             var account = self[kind]
             account.isActive = account.used.bytes > 0 || account.paidAt > now
             account.used.sample(over: elapsed)
-            account.cost.sample(over: elapsed)
             if now - account.paidAt > Self.peerMemory { account.peerLimit = Self.unlimited }
             self[kind] = account
         }
-        served.sample(over: elapsed)
-        if rateLimiter.hasHeadroom { headroomAt = now }
-        rateLimiter.adjust(used: totalCost(\.rate))
-        adjustedAt = now
-    }
-
-    public mutating func observe(peerStrain: UInt32, now: Instant) {
-        rateLimiter.observe(strain: peerStrain)
-        lastPeer = (peerStrain, now + Self.peerMemory)
+        sampledAt = now
     }
 
     /// Records the expiring records that this disk's leaders wrote in the last second, so that the sweep can keep up.
@@ -132,34 +128,24 @@ public struct IOBudget: Sendable {
     }
 
     /// Records background work that was done, with or without a grant, and delays the class's next grant by the time
-    /// that `bytes` take at its rate. `peer` is the load of the node at the other end of a copy.
+    /// that `bytes` take at its rate. `peer` is the other end of a copy.
     public mutating func charge(
-        _ kind: IOClass, bytes: Int, records: Int = 0, peer: PeerLoad?, now: Instant
+        _ kind: IOClass, bytes: Int, peer: PeerLimit?, step: IOStep = .budgeted, now: Instant
     ) {
-        if let peer { observe(peerStrain: peer.strain, now: now) }
         self[kind].reservedUntil = .origin
         guard bytes > 0 else { return }
         self[kind].peerLimit = peer?.limit ?? Self.unlimited
-        // A record has at least one byte, whatever a peer reports.
-        let cost = CopyCost.of(bytes: UInt64(bytes), records: UInt64(clamping: min(records, bytes)))
         self[kind].used.bytes += UInt64(bytes)
-        self[kind].cost.bytes += cost
-        self[kind].costPerByte = cost * 100 / UInt64(bytes)
         // The step itself took time, and timers fire late. Longer idle time earns no credit.
         let start = max(self[kind].paidAt, Instant.origin + (now - Instant.origin - Self.grantTime))
-        self[kind].paidAt = start + Self.duration(bytes, at: rate(of: kind))
+        self[kind].paidAt = start + Self.duration(bytes, at: rate(of: kind, step: step))
     }
-
-    /// Records bytes that this disk read for a copy whose receiver sets the pace. They count for `disturbsClients`, but
-    /// delay no class of work, since the same disk often also receives the copy.
-    public mutating func didServe(bytes: Int) { served.bytes += UInt64(max(0, bytes)) }
 
     /// Counts log entries read for a lagging follower as repair traffic, which slows the classes of lower priority.
     /// These reads neither delay repairs nor need a grant: the follower has to outrun the clients' writes, and a commit
     /// may depend on it.
     public mutating func didCatchUp(bytes: Int) {
         self[.repair].used.bytes += UInt64(bytes)
-        self[.repair].cost.bytes += UInt64(bytes)
     }
 
     // MARK: Decisions
@@ -168,36 +154,30 @@ public struct IOBudget: Sendable {
         max(self[kind].paidAt, self[kind].reservedUntil)
     }
 
-    /// Returns the current rate of the class `kind` in bytes per second, assuming that its records are as large as in
-    /// its last step. The rate is never zero.
-    public func rate(of kind: IOClass) -> UInt64 {
-        let limit = limit(of: kind, peerLimit: self[kind].peerLimit)
-        // A share of the pace would keep the scrub of a large disk from ending within its period.
-        if kind == .scrub { return max(1, bytes(costing: limit, in: kind)) }
-        let paced = share(of: adaptiveRate(for: kind), in: \.cost, for: kind) { $0 != .scrub }
-        var rate = bytes(costing: paced, in: kind)
-        if kind.obeysCopyRate {
-            rate = min(rate, share(of: load.limit, in: \.used, for: kind, among: \.obeysCopyRate))
+    /// Returns the current rate of the class `kind`, which is never zero.
+    public func rate(of kind: IOClass, step: IOStep = .budgeted) -> UInt64 {
+        var limit = limit(of: kind, peerLimit: self[kind].peerLimit)
+        // A share of the bandwidth would keep the scrub of a large disk from ending within its period.
+        if kind == .scrub { return max(1, limit) }
+        if step == .onLoop, pressure != .none { limit = min(limit, Self.loopRateMax) }
+        if step == .onLoop || kind == .backup, case .scarce(let share) = pressure {
+            limit = min(limit, Self.ratePerCore * share / 1_000)
         }
-        let repairing = use(\.used, of: .repair)
+        var rate = kind.obeysCopyRate ? shareOfCopyRate(for: kind) : Self.unlimited
         if kind == .repair {
-            rate = max(rate, bytes(costing: Self.repairFloor, in: kind), Self.repairLimitMin)
-        } else if repairing >= Self.repairFloor {
-            // Without clients the budget is unlimited, but the device is not.
-            rate = min(rate, repairing / 4)
+            rate = max(rate, Self.repairLimitMin)
+        } else if use(of: .repair) >= Self.repairLimitMin {
+            // The workers' time and the device are limited even if the rate is not.
+            rate = min(rate, use(of: .repair) / 4)
         }
         return max(1, min(limit, rate * kind.discount), rateToKeepUp(kind))
     }
 
-    /// Whether background work is slowed to protect client latency, on this node or at the other end of a copy.
-    public var yieldsToClients: Bool { rateLimiter.rate < Self.unrestricted }
-
-    /// Whether client latency or higher-priority work holds the class `kind` below its configured limit. False if the
-    /// class uses less than a quarter of its rate, or may run at `fullSpeed`.
+    /// Whether the class `kind` is at work, and is held below its configured limit for clients or for a repair.
     public func isThrottled(_ kind: IOClass) -> Bool {
+        let (used, limit) = (use(of: kind), limit(of: kind, peerLimit: self[kind].peerLimit))
         let rate = rate(of: kind)
-        return self[kind].used.rate >= rate / 4
-            && rate < min(Self.fullSpeed, limit(of: kind, peerLimit: self[kind].peerLimit))
+        return used > 0 && (pressure.isScarce ? used < limit / 2 : rate < limit && used >= rate / 4)
     }
 
     /// Returns the most bytes to send in one response to a copy's receiver. The size follows this node's own rate
@@ -206,44 +186,21 @@ public struct IOBudget: Sendable {
         IOGrant(rate: limit(of: kind, peerLimit: Self.unlimited)).bytes
     }
 
-    /// Whether background I/O may be slowing client requests, in which case their latency must not become the baseline.
-    public var disturbsClients: Bool {
-        max(totalCost(\.rate), totalCost(\.bytes), served.rate, served.bytes)
-            > IORateController.negligible && adjustedAt - headroomAt < Self.blameTime
-    }
-
-    /// Returns the rate that client latency currently allows for the class `kind`, in `CopyCost` per second, before the
-    /// use of other classes is subtracted.
-    private func adaptiveRate(for kind: IOClass) -> UInt64 {
-        let moderate = IORateController.moderate
-        if kind == .backup { return max(rateLimiter.rate, moderate) - moderate + Self.backupFloor }
-        // Routine work is part of the baseline, so slowing it further would not relieve the strain.
-        return kind.isRoutine ? max(rateLimiter.rate, moderate) : rateLimiter.rate
-    }
-
-    /// Converts a `CopyCost` to bytes, using the cost per byte of the last step of the class `kind`. Without clients,
-    /// the minimum cost per record is ignored, and `cost` is returned unchanged.
-    private func bytes(costing cost: UInt64, in kind: IOClass) -> UInt64 {
-        rateLimiter.rate == Self.unlimited ? cost : cost * 100 / self[kind].costPerByte
-    }
-
     private func limit(of kind: IOClass, peerLimit: UInt64) -> UInt64 {
         switch kind {
-        case .repair: max(Self.repairLimitMin, min(load.limit, peerLimit))
-        case .move, .backup: min(load.limit, peerLimit)
-        case .verify: min(Self.unlimited, load.limit * kind.discount)
-        case .scan where load.strain == 0: Self.scanRateMax.idle
-        case .scan:
-            totalCost(\.rate) > IORateController.negligible
-                ? Self.scanRateMax.copying : Self.scanRateMax.busy
-        case .expiry: load.isStrained ? Self.expiryRateMax / 4 : Self.expiryRateMax
-        case .scrub: load.isStrained || isMovingData ? scrubLimit / 4 : scrubLimit
+        case .repair: max(Self.repairLimitMin, min(copyRate, peerLimit))
+        case .move, .backup: min(copyRate, peerLimit)
+        case .verify: min(Self.unlimited, copyRate * kind.discount)
+        case .scan where pressure == .none: Self.scanRateMax.idle
+        case .scan: isMovingData ? Self.scanRateMax.copying : Self.scanRateMax.busy
+        // Removals are writes on the event loop.
+        case .expiry: pressure.isScarce ? Self.expiryRateMax / 4 : Self.expiryRateMax
+        case .scrub: isMovingData ? scrubLimit / 4 : scrubLimit
         }
     }
 
     private var isMovingData: Bool {
-        use(\.cost, of: .repair) + use(\.cost, of: .verify) + use(\.cost, of: .move)
-            > IORateController.negligible
+        use(of: .repair) + use(of: .verify) + use(of: .move) > Self.movingRateMin
     }
 
     /// Returns the rate, in bytes per second, at which scans find or expiry sweeps remove expiring records twice as
@@ -256,32 +213,20 @@ public struct IOBudget: Sendable {
         }
     }
 
-    /// Returns the part of the rate `whole` that is left for `kind`. Among the classes that `competes` selects, it
-    /// subtracts all that higher-priority classes use, and what each lower-priority class uses up to an eighth of
-    /// `whole`. The result is never less than an eighth of `whole`.
-    private func share(
-        of whole: UInt64, in meter: (Account) -> Meter, for kind: IOClass,
-        among competes: (IOClass) -> Bool
-    ) -> UInt64 {
-        let guaranteed = whole / 8
+    /// Returns the part of `copy.rate` that is left for `kind`, which is at least an eighth. It subtracts all that
+    /// higher-priority classes use, and what each lower-priority class uses up to its eighth.
+    private func shareOfCopyRate(for kind: IOClass) -> UInt64 {
+        let guaranteed = copyRate / 8
         var taken: UInt64 = 0
-        for other in IOClass.allCases where other != kind && competes(other) {
-            let used = use(meter, of: other)
-            taken += other.rawValue < kind.rawValue ? used : min(used, guaranteed)
+        for other in IOClass.allCases where other != kind && other.obeysCopyRate {
+            taken +=
+                other.rawValue < kind.rawValue ? use(of: other) : min(use(of: other), guaranteed)
         }
-        return max(guaranteed, whole - min(whole, taken))
+        return max(guaranteed, copyRate - min(copyRate, taken))
     }
 
-    private func use(_ meter: (Account) -> Meter, of kind: IOClass) -> UInt64 {
-        self[kind].isActive ? meter(self[kind]).rate / kind.discount : 0
-    }
-
-    private func totalCost(_ figure: (Meter) -> UInt64) -> UInt64 {
-        var sum: UInt64 = 0
-        for kind in IOClass.allCases where !kind.isRoutine {
-            sum += figure(self[kind].cost) / kind.discount
-        }
-        return sum
+    private func use(of kind: IOClass) -> UInt64 {
+        self[kind].isActive ? self[kind].used.rate / kind.discount : 0
     }
 
     private static func duration(_ bytes: Int, at rate: UInt64) -> Nanoseconds {

@@ -34,7 +34,7 @@ public enum IOClass: Int, CaseIterable, Sendable {
     var obeysCopyRate: Bool { !isRoutine }
 
     /// Whether the class is routine work that runs all the time: scans, expiry and scrubs. Such a class has a fixed
-    /// cap, and the latency that it causes is part of the baseline.
+    /// cap.
     var isRoutine: Bool { self == .scan || self == .expiry || self == .scrub }
 
     /// How many bytes of this class cost about as much as one copied byte.
@@ -84,29 +84,29 @@ public struct IOGrant: Hashable, Sendable {
     }
 }
 
-/// The client latency and rate limit that one end of a copy reports to the other, so that the copy's rate suits both
-/// nodes.
-public struct PeerLoad: Hashable, Sendable {
-    /// The p99 latency of the node's client requests in percent of the acceptable bound, or 0 without clients.
-    public let strain: UInt32
-    /// The node's `copy.rate`, in bytes per second.
+/// What bounds the CPU time of a step of background work.
+public enum IOStep: Sendable {
+    /// The step runs on workers, which rest when they have used their time.
+    case budgeted
+    /// The step runs on the event loop, so only its rate does.
+    case onLoop
+}
+
+/// The `copy.rate` that the source of a copy reports to its receiver, which sets the pace.
+public struct PeerLimit: Hashable, Sendable {
+    /// In bytes per second.
     public let limit: UInt64
 
-    public init(strain: UInt32 = 0, limit: UInt64 = IOBudget.unlimited) {
-        self.strain = strain
-        self.limit = limit
-    }
-
-    /// Whether the p99 latency of client requests exceeds the bound that background work must respect.
-    var isStrained: Bool { strain > 100 }
+    public init(_ limit: UInt64 = IOBudget.unlimited) { self.limit = limit }
 
     public func encode(into writer: inout ByteWriter) {
-        writer.write(strain)
+        // Release 0.5 expects a measure of load here, in which zero means idle.
+        writer.write(UInt32(0))
         writer.write(limit)
     }
 
     public init(from reader: inout ByteReader) throws(DatabaseError) {
-        strain = try reader.readUInt32()
+        _ = try reader.readUInt32()
         limit = try reader.readUInt64()
         guard limit > 0 else {
             throw DatabaseError(

@@ -23,7 +23,7 @@ public struct WritePace: Hashable, Sendable {
 public struct WritePacing: Sendable {
     /// The state of the disk and its engines.
     public struct Conditions: Sendable {
-        /// Whether clients send requests to this node, or to the other end of one of its copies.
+        /// Whether clients send requests to this node, or wait for it as a follower.
         public var hasRequests = false
         /// The LSM engine's memtable size, as a percentage of the size at which the engine stops applying writes.
         public var lsmMemtablePercent = 0
@@ -68,13 +68,9 @@ public struct WritePacing: Sendable {
     /// speed, since no page is reused while a snapshot is open.
     private static let treeViewMilliseconds = 5_000...30_000
     private static let awaitedMilliseconds = 0...500
-    /// The number of log entries per second from which writes are paced even without client requests on this node,
-    /// because clients are assumed to wait for it as a follower. A shard copy alone logs fewer entries.
-    private static let clientEntriesPerSecond = 20
     private static let window = Nanoseconds.milliseconds(500)
 
     private struct Load {
-        var entries = 0
         var loggedBytes = 0
         var treeChanges = 0
     }
@@ -83,7 +79,7 @@ public struct WritePacing: Sendable {
     public private(set) var paces = Paces()
     private var windowStart: (time: Instant, treeChanges: UInt64)?
     private var inWindow = Load()
-    /// The log entries, logged bytes and B+ tree changes per second in the last complete measurement window.
+    /// The logged bytes and B+ tree changes per second in the last complete measurement window.
     private var perSecond = Load()
     /// When each checkpoint with a waiting caller was requested, oldest first.
     private var awaited: [Instant] = []
@@ -92,7 +88,6 @@ public struct WritePacing: Sendable {
     public init() {}
 
     public mutating func didLogEntry(bytes: Int) {
-        inWindow.entries += 1
         inWindow.loggedBytes += bytes
     }
 
@@ -109,9 +104,7 @@ public struct WritePacing: Sendable {
             oldestTreeView = (conditions.oldestTreeView, now)
         }
         paces = Paces()
-        guard conditions.hasRequests || perSecond.entries >= Self.clientEntriesPerSecond else {
-            return paces
-        }
+        guard conditions.hasRequests else { return paces }
         let shared = max(
             Self.spaceUrgency(conditions),
             Self.urgency(perSecond.loggedBytes, in: Self.loggedBytesPerSecond))
@@ -140,7 +133,6 @@ public struct WritePacing: Sendable {
             guard now - start.time >= Self.window else { return }
             let milliseconds = Int((now - start.time).millisecondsRoundedUp)
             perSecond = Load(
-                entries: inWindow.entries * 1_000 / milliseconds,
                 loggedBytes: inWindow.loggedBytes * 1_000 / milliseconds,
                 treeChanges: Int(treeChanges - start.treeChanges) * 1_000 / milliseconds)
         }

@@ -1,8 +1,22 @@
 import KVBase
 import ShardCore
 
-/// Measures stalls of the process by adding up how much a sleeping thread oversleeps.
+/// Turns the kernel's totals of CPU time into shares of a window, and measures stalls of the process by adding up how
+/// much a sleeping thread oversleeps.
 public struct VitalsMeter: Sendable {
+    /// The total times in which the node was denied CPU.
+    public struct Denial: Sendable {
+        /// The time that the event loop has waited for a processor.
+        public var waiting: Nanoseconds
+        /// The length of the periods in which a CPU quota ran out.
+        public var throttled: Nanoseconds
+
+        public init(waiting: Nanoseconds, throttled: Nanoseconds) {
+            self.waiting = waiting
+            self.throttled = throttled
+        }
+    }
+
     /// How long the measuring thread sleeps, well below a CPU quota's 100 ms period. This much of a stall can go
     /// unnoticed.
     public static let sleepTime = Nanoseconds.milliseconds(25)
@@ -13,6 +27,8 @@ public struct VitalsMeter: Sendable {
     private var cpuTimeAtStart: Nanoseconds
     private var processTimeAtStart = Nanoseconds.zero
     private var stalled = Nanoseconds.zero
+    /// Nil until the first reading, whose totals may be older than the process.
+    private var denialAtStart: Denial?
     /// When the measuring thread should have woken up. The time from then until it wakes counts as a stall.
     private var overdueAt = Instant.distantFuture
 
@@ -32,7 +48,8 @@ public struct VitalsMeter: Sendable {
     /// the cumulative CPU times of the event loop and of the process. `quota` is the CPU quota in thousandths of a
     /// core.
     public mutating func sample(
-        cpuTime: Nanoseconds, processTime: Nanoseconds = .zero, quota: UInt64? = nil, now: Instant
+        cpuTime: Nanoseconds, processTime: Nanoseconds = .zero, quota: UInt64? = nil,
+        denial: Denial? = nil, now: Instant
     ) -> NodeVitals {
         let window = now - windowStart
         func permille(_ time: Nanoseconds) -> UInt32 {
@@ -46,6 +63,11 @@ public struct VitalsMeter: Sendable {
         if let quota = quota.map({ max(1, $0) }) {
             vitals.cpuLimit = UInt32(min(quota, 1_000))
             vitals.quotaUse = permille(Nanoseconds(used.count / quota * 1_000))
+        }
+        if let before = exchange(&denialAtStart, with: denial), let denial {
+            // A total drops when a quota is removed.
+            vitals.waiting = permille(max(denial.waiting, before.waiting) - before.waiting)
+            vitals.throttled = permille(max(denial.throttled, before.throttled) - before.throttled)
         }
         (windowStart, cpuTimeAtStart, stalled) = (now, cpuTime, .zero)
         overdueAt = max(overdueAt, now)

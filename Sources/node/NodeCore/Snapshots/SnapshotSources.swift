@@ -63,9 +63,18 @@ public struct SnapshotSources: Sendable {
         failingSince = failingSince ?? now
     }
 
-    /// Records that the leader cannot continue the transfer, and returns whether to restart it from the beginning. The
+    /// Records the leader's response to a pull, and returns whether to restart the transfer from the beginning. The
     /// more bytes were copied, the longer it first waits for another source.
-    public mutating func leaderCannotContinue(copiedBytes: UInt64, now: Instant) -> Bool {
+    ///
+    /// `isAhead` means that the copy has records which are newer than the leader's log floor. A restarted leader may
+    /// have applied less than that, and needs a majority to apply the rest again.
+    public mutating func mustRestart(
+        after response: SnapshotResponse.Kind?, isAhead: Bool, hasMajority: Bool,
+        copiedBytes: UInt64, now: Instant
+    ) -> Bool {
+        guard response == .cannotContinue || response == .behind && isAhead && !hasMajority else {
+            return false
+        }
         let since = stuckSince ?? now
         stuckSince = since
         return now - since >= .seconds(3 + min(300, copiedBytes / (128 << 20)))

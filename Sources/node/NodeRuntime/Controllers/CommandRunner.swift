@@ -127,10 +127,9 @@ final class CommandRunner {
                 controllers.finish(waiter, error: $0)
             }
         case .listShards(let group):
-            // Without the lease, a deposed leader could report an old state.
-            let replica = try leader(of: group) { $0.core.holdsLease(at: context.now) }
-            let shards = replica.store.state.inventories + replica.store.retained.inventories
-            controllers.finish(waiter, error: nil, shards: shards)
+            let replica = try leader(of: group, if: \.isLeader)
+            replica.step(.wake)
+            listShards(of: group, until: context.now + replica.core.tuning.leaseDuration, waiter)
         case .checkSplit(let group, let shard):
             try leader(of: group).programs.log.checkSplit(of: shard)
             controllers.finish(waiter, error: nil)
@@ -208,6 +207,21 @@ final class CommandRunner {
         replica.programs.log.commits.keepTurns(where: command.needsUnlocked)
     }
 
+    /// Answers `waiter` with the group's shards as soon as its leader has a lease, without which a deposed leader could
+    /// report an old state. A group that has just woken gets one within a round trip.
+    private func listShards(of group: GroupID, until deadline: Instant, _ waiter: Waiter) {
+        if let replica = try? leader(of: group, if: { $0.core.holdsLease(at: context.now) }) {
+            let shards = replica.store.state.inventories + replica.store.retained.inventories
+            return controllers.finish(waiter, error: nil, shards: shards)
+        }
+        guard context.now < deadline else {
+            return controllers.finish(waiter, error: Self.notLeader)
+        }
+        context.loop.schedule(after: .milliseconds(10)) { [weak self] in
+            self?.listShards(of: group, until: deadline, waiter)
+        }
+    }
+
     /// Answers `waiter` with success as soon as this node's replica of `target` can take the shard's records from
     /// `source`. Answers with the error if that is impossible, or still not possible at `deadline`.
     private func pollHandover(
@@ -259,7 +273,7 @@ extension HostedReplica {
 
     private func isResponding(_ follower: FollowerProgress, at now: Instant) -> Bool {
         core.membership.isVoter(follower.member.replica)
-            && follower.acknowledgedAt.map { now - $0 < Self.responseTimeMax } ?? false
+            && follower.silence(at: now).map { $0 < Self.responseTimeMax } ?? false
     }
 
     /// A follower responds to every heartbeat, so one that is silent for this long counts as unreachable.

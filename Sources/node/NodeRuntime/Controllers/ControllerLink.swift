@@ -10,10 +10,19 @@ import TelemetryCore
 import Trust
 import WireProtocol
 
+/// What one controller has been sent, so that the next heartbeat can leave it out.
+struct SentHeartbeats {
+    var sequence: UInt64 = 0
+    /// The number of the newest load report.
+    var loadNumber: UInt64 = 0
+    /// When the last heartbeat was sent; nil if the next one must carry all reports.
+    var time: Instant?
+}
+
 /// What a `ControllerLink` sends for its node, and where it delivers what the controller says.
 protocol ControllerLinkDelegate: AnyObject {
     func registration(reachedAt host: String?) -> NodeRegistration
-    func heartbeat(sequence: UInt64, shards: [ShardReport], loadNumber: inout UInt64, isFirst: Bool)
+    func heartbeat(_ sent: inout SentHeartbeats, _ scope: HeartbeatScope, shards: [ShardReport])
         -> NodeHeartbeat
 
     func didRegister(_ admission: NodeAdmission) throws(DatabaseError)
@@ -39,11 +48,9 @@ final class ControllerLink {
     private(set) var isRegistered = false
     /// Whether a registration was sent, and the controller has not said since that it is a standby.
     private var isAsked = false
-    private var sequence: UInt64 = 0
+    private var sent = SentHeartbeats()
     /// The highest shard ID whose size report this controller has been sent, or nil once it has all.
     private var sentThrough: ShardID? = ShardID.none
-    /// The number of the newest load report that was sent to this controller.
-    private var loadNumber: UInt64 = 0
     private var telemetryCursor = TelemetryOutbox.Cursor()
     private var copyPieces = MetadataCopyAssembler()
     private var lastError: DatabaseError?
@@ -85,17 +92,17 @@ final class ControllerLink {
         client?.close()
     }
 
-    func sendHeartbeat() {
+    func sendHeartbeat(_ scope: HeartbeatScope) {
         guard isRegistered, let connection = client?.connection, !connection.isCongested else {
             // Changes are reported only once, so the next heartbeat must carry all reports.
             sentThrough = ShardID.none
             return
         }
-        sequence += 1
-        let isFirst = sentThrough == ShardID.none
-        let heartbeat = delegate.heartbeat(
-            sequence: sequence, shards: takeReports(), loadNumber: &loadNumber, isFirst: isFirst)
-        connection.send(.nodeHeartbeat) { heartbeat.encode(into: &$0) }
+        if sentThrough == ShardID.none { sent.time = nil }
+        let heartbeat = delegate.heartbeat(&sent, scope, shards: takeReports())
+        connection.send(heartbeat.omitsSleeping ? .briefHeartbeat : .nodeHeartbeat) {
+            heartbeat.encode(into: &$0)
+        }
     }
 
     /// Returns the shard size reports that this controller lacks, as many as fit in a frame. Later heartbeats carry the
@@ -197,7 +204,7 @@ extension ControllerLink: RPCConnectionDelegate {
             lastError = nil
             delegate.didRespond(refusal: nil)
             if let open = client?.connection { watch(open, from: context.cluster.map.revision) }
-            sendHeartbeat()
+            sendHeartbeat(.all)
             sendTelemetry()
             ping()
             // A controller that begins waits for every node, unless it is told that one is gone.

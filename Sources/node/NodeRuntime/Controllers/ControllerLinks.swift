@@ -66,8 +66,8 @@ final class ControllerLinks {
             self.outcomes.removeAll()
             for link in links { link.send(outcomes) }
         }
-        guard context.takeHeartbeatRequest() else { return false }
-        for link in links { link.sendHeartbeat() }
+        guard let scope = context.takeHeartbeatRequest() else { return false }
+        for link in links { link.sendHeartbeat(scope) }
         return true
     }
 

@@ -9,11 +9,20 @@ struct BackgroundIOMetrics: Sendable {
         let bytes: [Counter]
         let rates: [Gauge]
         let servedBytes: Counter
+        let timeLimit: Gauge
     }
 
     private let registry: MetricsRegistry
 
-    init(_ registry: MetricsRegistry) { self.registry = registry }
+    let cpuLimit: Gauge
+
+    init(_ registry: MetricsRegistry) {
+        self.registry = registry
+        cpuLimit = registry.gauge(
+            "kvnode_background_cpu_limit_millicores",
+            "The thousandths of a core that copies, scans and scrubs may use now; 0 means unlimited."
+        )
+    }
 
     func register(disk path: String) -> OfDisk {
         let disk = MetricLabel("disk", path)
@@ -31,6 +40,10 @@ struct BackgroundIOMetrics: Sendable {
             },
             servedBytes: registry.counter(
                 "kvnode_background_served_bytes_total",
-                "Bytes read for copies that are rate-limited by their receiver.", disk))
+                "Bytes read for copies that are rate-limited by their receiver.", disk),
+            timeLimit: registry.gauge(
+                "kvnode_background_disk_limit_permille",
+                "The thousandths of the time that background work may spend on the disk now; 0 means unlimited.",
+                disk))
     }
 }

@@ -81,7 +81,7 @@ final class Disk {
     /// Creates the disk's threads. It blocks, so call it before the loop runs.
     init(
         index: Int, path: String, storage: DiskStorage, scrubBytesPerSecond: UInt64,
-        grantBytesMax: Int, metrics: NodeMetrics
+        grantBytesMax: Int, budget: WorkerBudget, metrics: NodeMetrics
     ) throws(DatabaseError) {
         self.index = index
         self.path = path
@@ -95,14 +95,14 @@ final class Disk {
         ]
         worker = try WorkerThread(name: "disk\(index)-worker")
         reclaimer = try WorkerThread(name: "disk\(index)-reclaim")
-        scanner = try WorkerThread(name: "disk\(index)-survey", isBackground: true)
+        scanner = try budget.makeThread(name: "disk\(index)-survey")
         lister = try WorkerThread(name: "disk\(index)-list")
-        transferThreads = try TransferThreads(disk: index)
+        transferThreads = try TransferThreads(disk: index, budget: budget)
         spills = try LogSpills(disk: index, path: path, metrics: metrics)
         probes = try DiskProbes(disk: index)
-        scrub = try DiskScrub(disk: index, directory: path)
+        scrub = try DiskScrub(disk: index, directory: path, budget: budget)
         scheduler = DiskScheduler(
-            scrubLimit: scrubBytesPerSecond, grantBytesMax: grantBytesMax,
+            scrubLimit: scrubBytesPerSecond, grantBytesMax: grantBytesMax, workers: budget,
             metrics: metrics.backgroundIO.register(disk: path))
         recovered = storage.recovered
         reclaims = ReclaimFile(in: path).load()

@@ -36,8 +36,7 @@ extension WritePacing.Conditions {
     init(of disk: Disk) {
         self.init()
         let (lsm, tree) = (disk.engine(.lsm).statistics, disk.engine(.btree).statistics)
-        // The target of a copy may have no clients itself. Its rate is then limited for those of the source.
-        hasRequests = disk.scheduler.load.strain > 0 || disk.scheduler.yieldsToClients
+        hasRequests = disk.scheduler.hasClients
         lsmMemtablePercent = lsm.memtablePercent
         treeMemtablePercent = tree.memtablePercent
         treeChanges = tree.appliedChanges

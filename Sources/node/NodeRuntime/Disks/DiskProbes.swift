@@ -35,6 +35,7 @@ final class DiskProbes {
     private let read = ReadProbe()
     private var readAt = Instant.origin
     private var turn = 0
+    private var logDelays = (sum: Nanoseconds.zero, count: UInt64(0))
 
     init(disk index: Int) throws(DatabaseError) {
         worker = try WorkerThread(name: "disk\(index)-probe")
@@ -50,6 +51,7 @@ final class DiskProbes {
     ) throws(DatabaseError) {
         let writeLatency = log.writeLatency
         logDelay = writeLatency.delay(at: now)
+        logDelays = (logDelays.sum + logDelay, logDelays.count + 1)
         obstacle = writeLatency.obstacle
         if writeLatency.wantsProbe(every: Self.interval, at: now) { log.probe() }
         engineDelay = read.delay(at: now)
@@ -65,6 +67,12 @@ final class DiskProbes {
             view.release()
             read.end()
         }
+    }
+
+    /// Returns the mean of the log's latencies that were measured since the last call.
+    func takeMeanLogDelay() -> Nanoseconds {
+        let (sum, count) = exchange(&logDelays, with: (.zero, 0))
+        return count == 0 ? logDelay : Nanoseconds(sum.count / count)
     }
 
     /// Runs a short job on the probe thread.

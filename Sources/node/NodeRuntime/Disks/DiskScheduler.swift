@@ -18,7 +18,12 @@ final class IORequest {
 
 /// Grants a disk's background work according to its `IOBudget`, in order of arrival within each class. Owned by the event loop.
 final class DiskScheduler {
+    /// The largest grant while workers have limited time, so that one step does not use up a CPU quota's period.
+    private static let limitedGrantBytes = 1 << 20
+
     private var budget: IOBudget
+    private let workers: WorkerBudget
+    private var diskTime = BackgroundDiskTime()
     private let grantBytesMax: Int
     /// The waiting requests, indexed by `IOClass`.
     private var queues = IOClass.allCases.map { _ in ArraySlice<IORequest>() }
@@ -31,7 +36,11 @@ final class DiskScheduler {
 
     /// Creates a scheduler. `scrubLimit` is the setting `scrub.rate`, in bytes per second, and `grantBytesMax` caps the
     /// size of each grant.
-    init(scrubLimit: UInt64, grantBytesMax: Int = .max, metrics: BackgroundIOMetrics.OfDisk) {
+    init(
+        scrubLimit: UInt64, grantBytesMax: Int = .max, workers: WorkerBudget,
+        metrics: BackgroundIOMetrics.OfDisk
+    ) {
+        self.workers = workers
         self.grantBytesMax = grantBytesMax
         budget = IOBudget(scrubLimit: scrubLimit)
         self.metrics = metrics
@@ -50,6 +59,8 @@ final class DiskScheduler {
     /// Cancels all requests: their callbacks may hold views of an engine that is about to close.
     func close() {
         loop = nil
+        // The loop is about to wait for the workers.
+        workers.liftLimits()
         for request in Array(queues.joined()) { request.cancel() }
     }
 
@@ -66,12 +77,13 @@ final class DiskScheduler {
     }
 
     /// Charges the class `kind` for the bytes that a granted step used. After a charge of zero, the next request can be
-    /// granted at once. `cost`, if given, is charged instead of `bytes`. `peer` is the load at the other end of a copy.
+    /// granted at once. `cost`, if given, is charged instead of `bytes`. `peer` is the other end of a copy.
     func charge(
-        _ kind: IOClass, bytes: Int, records: Int = 0, cost: Int? = nil, peer: PeerLoad? = nil
+        _ kind: IOClass, bytes: Int, cost: Int? = nil, peer: PeerLimit? = nil,
+        step: IOStep = .budgeted
     ) {
         budget.charge(
-            kind, bytes: cost ?? bytes, records: records, peer: peer, now: EventLoop.monotonicNow())
+            kind, bytes: cost ?? bytes, peer: peer, step: step, now: EventLoop.monotonicNow())
         metrics.bytes[kind.rawValue].increment(by: UInt64(max(0, bytes)))
         scheduleDispatch()
     }
@@ -84,15 +96,8 @@ final class DiskScheduler {
     /// The bytes of copies that this disk has received or served, since the start.
     var transferredBytes: UInt64 { copiedBytes &+ metrics.servedBytes.value }
 
-    /// Records the client latency (strain) at the other end of a copy, for protocols that report it apart from the
-    /// data.
-    func observe(peerStrain: UInt32) {
-        budget.observe(peerStrain: peerStrain, now: EventLoop.monotonicNow())
-    }
-
     /// Records bytes read for a copy that its receiver paces.
     func didServe(bytes: Int) {
-        budget.didServe(bytes: bytes)
         metrics.servedBytes.increment(by: UInt64(max(0, bytes)))
     }
 
@@ -109,14 +114,17 @@ final class DiskScheduler {
 
     /// The class's current rate in bytes per second, which is above zero.
     func rate(of kind: IOClass) -> UInt64 { budget.rate(of: kind) }
-    var yieldsToClients: Bool { budget.yieldsToClients }
+    /// The size of a step of the class that runs on the event loop.
+    func chunkBytes(of kind: IOClass) -> Int {
+        IOGrant(rate: budget.rate(of: kind, step: .onLoop)).chunkBytes
+    }
     func isThrottled(_ kind: IOClass) -> Bool { budget.isThrottled(kind) }
     func servedBytesMax(_ kind: IOClass) -> Int { budget.servedBytesMax(kind) }
-    var load: PeerLoad { budget.load }
+    var limit: PeerLimit { PeerLimit(budget.copyRate) }
 
     // MARK: The node
 
-    var disturbsClients: Bool { budget.disturbsClients }
+    var hasClients: Bool { budget.pressure != .none }
 
     /// Applies the setting `copy.rate`, in bytes per second.
     func setLimit(_ limit: UInt64) {
@@ -126,15 +134,29 @@ final class DiskScheduler {
 
     func observe(expiringWrites: SweepWork) { budget.observe(expiringWrites: expiringWrites) }
 
-    /// Updates the rates from the clients' `strain` (p99 in percent of its bound). Call it every `LatencyWindow.slice`.
-    func advance(strain: UInt32) {
-        budget.advance(strain: strain, now: EventLoop.monotonicNow())
+    /// Adapts the disk's limits to the last interval of `length`, in which log writes took `logLatency` on average.
+    func advance(length: Nanoseconds, logLatency: Nanoseconds, hasClients: Bool) {
+        diskTime.advance(
+            length: length, busy: workers.disk?.takeUsed() ?? .zero, logLatency: logLatency,
+            hasClients: hasClients)
+        workers.disk?.setLimit(diskTime.limit)
+        metrics.timeLimit.set(Int64(clamping: diskTime.limit ?? 0))
+        budget.advance(
+            IOBudget.Pressure(hasClients: hasClients, timeLimit: workers.lowestLimit),
+            now: EventLoop.monotonicNow())
         for kind in IOClass.allCases {
             metrics.rates[kind.rawValue].set(Int64(budget.rate(of: kind)))
         }
     }
 
     // MARK: Dispatch
+
+    /// Cuts a grant to the size that one step may have now.
+    func limited(_ grant: IOGrant) -> IOGrant {
+        let isScarce = budget.pressure.isScarce
+        return grant.limited(
+            to: isScarce ? min(grantBytesMax, Self.limitedGrantBytes) : grantBytesMax)
+    }
 
     /// Grants at most one request of each class, so that a long queue does not hold the loop.
     private func dispatch() {
@@ -146,7 +168,7 @@ final class DiskScheduler {
                 let grant = budget.grant(kind, now: EventLoop.monotonicNow())
             else { continue }
             queues[index].removeFirst().cancel()
-            body(grant.limited(to: grantBytesMax))
+            body(limited(grant))
         }
         wakeAt = .distantFuture
         scheduleDispatch()

@@ -62,9 +62,9 @@ final class DiskScrub: ScrubRateLimiter {
     private let wakeUp = Semaphore()
 
     /// Starts the thread, and reads or creates the record of earlier scrubs. It blocks.
-    init(disk index: Int, directory: String) throws(DatabaseError) {
+    init(disk index: Int, directory: String, budget: WorkerBudget) throws(DatabaseError) {
         self.directory = directory
-        worker = try WorkerThread(name: "disk\(index)-scrub", isBackground: true)
+        worker = try budget.makeThread(name: "disk\(index)-scrub")
         state = Mutex(State(record: ScrubRecord.open(in: directory)))
     }
 
@@ -186,8 +186,16 @@ final class DiskScrub: ScrubRateLimiter {
     }
 
     func willRead(_ bytes: Int) -> Bool {
-        if state.withLock({ $0.usedBytes >= $0.grantedBytes }) { returnGrant(wantsNext: true) }
-        while state.withLock({ $0.grantedBytes == 0 && !$0.shouldStop }) { wakeUp.wait() }
+        let isUsedUp = state.withLock { state in
+            state.phase = .resting
+            return state.usedBytes >= state.grantedBytes
+        }
+        WorkerThread.pacer?.pace(at: isUsedUp ? .end : .step)
+        if isUsedUp {
+            returnGrant(wantsNext: true)
+            while state.withLock({ $0.grantedBytes == 0 && !$0.shouldStop }) { wakeUp.wait() }
+            WorkerThread.pacer?.resume()
+        }
         return state.withLock { state in
             state.phase = .reading
             return !state.shouldStop

@@ -71,8 +71,7 @@ final class ShardPuller {
     ) {
         let scheduler = replica.disk.scheduler
         let finish: Completion = { pulled in
-            scheduler.charge(
-                .move, bytes: pulled?.summary.cost ?? 0, records: pulled?.summary.records ?? 0)
+            scheduler.charge(.move, bytes: pulled?.summary.cost ?? 0)
             completion(pulled)
         }
         task = services.archiveReads.pull(
@@ -98,8 +97,8 @@ final class ShardPuller {
                 let pulled = try result.get()
                 let checked = try ShardBlocks(pulled, answering: query, in: owned.shard.range)
                 replica.disk.scheduler.charge(
-                    kind, bytes: checked.summary.cost, records: checked.summary.records,
-                    peer: pulled.load)
+                    kind, bytes: checked.summary.cost, peer: pulled.sourceLimit,
+                    step: query.isForLog ? .onLoop : .budgeted)
                 sources.didSucceed()
                 noticedLogging = nil
                 completion(checked)

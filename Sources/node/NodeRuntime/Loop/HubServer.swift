@@ -15,8 +15,6 @@ final class HubServer {
     private var hub: Hub
     /// The open connections that have sent a frame to the hub, by the generation of their session.
     private var routers: [Hub.RouterID: RPCConnection] = [:]
-    /// The Raft groups and terms in which this node leads, with the time at which each leadership was first seen.
-    private var leadingSince: [HubTerm: Instant] = [:]
 
     init(_ context: NodeContext, replicas: GroupReplicas, seed: UInt64) {
         (self.context, self.replicas) = (context, replicas)
@@ -42,18 +40,6 @@ final class HubServer {
         hub.remove(router: session.generation, now: context.now)
     }
 
-    /// Resigns as the pub/sub hub if this node no longer leads the hub's shard, and updates `leadingSince`. Call it
-    /// periodically, for the sake of routers that have not heard of the new leader.
-    func checkLeadership() {
-        resignIfReplaced()
-        var leading: [HubTerm: Instant] = [:]
-        for replica in replicas.elements where replica.isRaftGroup && replica.isLeader {
-            let term = HubTerm(group: replica.group, term: replica.core.term)
-            leading[term] = leadingSince[term] ?? context.now
-        }
-        leadingSince = leading
-    }
-
     /// Resigns as the pub/sub hub for good, and tells the routers that they have all its messages. The node must not
     /// serve as the hub in the same term afterwards.
     func close() { resign(isFinal: true) }
@@ -64,7 +50,9 @@ final class HubServer {
         send(output)
     }
 
-    private func resignIfReplaced() {
+    /// Resigns as the pub/sub hub if this node no longer leads the hub's shard. Call it periodically, for the sake of
+    /// routers that have not heard of the new leader.
+    func resignIfReplaced() {
         guard let seat = hub.seat else { return }
         guard let replica = leader(in: seat.term) else { return resign(isFinal: true) }
         if (try? replica.store.state.shards.ownedOrLocked(seat.shard, seat.epoch)) == nil {
@@ -92,7 +80,7 @@ final class HubServer {
         guard epoch == Epoch(1) else { return .serving(epoch: epoch, soleSince: now) }
         let isFirstTerm = batch.term.term == Term(1)
         return .serving(
-            epoch: epoch, soleSince: isFirstTerm ? nil : leadingSince[batch.term] ?? now)
+            epoch: epoch, soleSince: isFirstTerm ? nil : replica.raft.leadingSince)
     }
 
     private func send(_ output: Hub.Output) {

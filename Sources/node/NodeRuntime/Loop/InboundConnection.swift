@@ -17,7 +17,6 @@ final class InboundConnection: RPCConnectionDelegate {
         let services: ReplicaServices
         let quorum: QuorumService
         let hub: HubServer
-        let strainExchange: StrainExchange
         let witness: NodeWitness
         let keyring: Keyring
         let metadataCopies: MetadataCopyStore
@@ -89,6 +88,7 @@ final class InboundConnection: RPCConnectionDelegate {
             handlers.hub.receive(try HubInput(from: &reader), from: session)
         case (.peerMessages, .node):
             guard sender != .none else { return }
+            handlers.services.context.peers.didHear(sender, at: handlers.services.context.now)
             while !reader.isAtEnd {
                 let message = try PeerMessage(from: &reader)
                 handlers.services.context.metrics.peerMessages.increment()
@@ -117,9 +117,8 @@ final class InboundConnection: RPCConnectionDelegate {
             guard sender != .none else { return }
             try handlers.services.transfers.receive(
                 notice: TransferMessage(from: &reader), from: sender)
-        case (.strain, .node):
-            guard sender != .none else { return }
-            handlers.strainExchange.receive(try StrainReport(from: &reader), from: sender)
+        // Release 0.5 reports its request latency, by which it paces copies.
+        case (.strain, .node): break
         case (.backupProgress, .node):
             var progress: [BackupProgress] = []
             while !reader.isAtEnd { progress.append(try BackupProgress(from: &reader)) }

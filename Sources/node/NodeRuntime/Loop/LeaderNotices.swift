@@ -27,14 +27,16 @@ struct LeaderNotices {
         context.reportSoon()
     }
 
-    func remindRouters() {
+    /// Tells the routers again which of `candidates` lead.
+    func remindRouters(of candidates: [GroupReplica]) {
         let now = context.now
+        let leaders = candidates.filter {
+            $0.isLeader && $0.isRaftGroup && !$0.isFailed
+                && ($0.core.isAsleep || $0.core.holdsLease(at: now))
+        }
         for session in sessions.all where !session.connection.isCongested {
             if costs.isMeasuring { session.announceCosts() }
-            for replica in replicas.elements
-            where replica.isRaftGroup && !replica.isFailed && replica.core.holdsLease(at: now) {
-                sendLeader(to: session, replica)
-            }
+            for replica in leaders { sendLeader(to: session, replica) }
         }
     }
 

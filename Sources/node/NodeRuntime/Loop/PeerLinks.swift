@@ -29,6 +29,7 @@ final class PeerLink {
     /// The number of messages dropped because there was no connection or too much was unsent.
     fileprivate(set) var sendFailures: UInt64 = 0
     fileprivate(set) var meter = LinkMeter()
+    fileprivate var pulse = PeerPulse()
 
     init(target: NodeID, address: SocketAddress, links: PeerLinks) {
         self.target = target
@@ -68,6 +69,13 @@ final class PeerLink {
             Frame.end(frameStart, of: .peerMessages, lastMessage: messageStart, in: &output)
             frameStart = -1
         }
+        queue()
+    }
+
+    /// Makes sure that this turn sends a frame of replication messages, even if it has none.
+    fileprivate func sendPulse() {
+        guard frameStart < 0, client?.connection?.isCongested == false else { return }
+        frameStart = Frame.begin(.peerMessages, in: &output)
         queue()
     }
 
@@ -147,6 +155,7 @@ final class PeerLinks {
     /// The limit for the unsent bytes of all links together.
     private let unsentBytesMax: Int
     private let hello: (_ expects: NodeID) -> Hello
+    private let tuning: Tuning
     /// Called when a connection breaks or cannot be made.
     var didLose: (NodeID, DatabaseError?) -> Void = { _, _ in }
     var didOpen: (NodeID) -> Void = { _ in }
@@ -154,8 +163,10 @@ final class PeerLinks {
     var didMeasure: (RoundTrip) -> Void = { _ in }
 
     init(
-        transport: RPCTransport, unsentBytesMax: Int, hello: @escaping (_ expects: NodeID) -> Hello
+        transport: RPCTransport, unsentBytesMax: Int, tuning: Tuning,
+        hello: @escaping (_ expects: NodeID) -> Hello
     ) {
+        self.tuning = tuning
         self.unsentBytesMax = unsentBytesMax
         self.transport = transport
         self.hello = hello
@@ -171,6 +182,7 @@ final class PeerLinks {
             link.sendFailures = links[node]?.sendFailures ?? 0
             link.meter = links[node]?.meter ?? LinkMeter()
             link.meter.connectionDidClose()
+            link.pulse = links[node]?.pulse ?? PeerPulse()
             links.set(link, for: node)
             link.client = RPCClient(
                 transport: transport, address: address, hello: { [hello] in hello(node) },
@@ -239,6 +251,23 @@ final class PeerLinks {
 
     func send(_ kind: FrameKind, to node: NodeID, _ body: (inout ByteWriter) -> Void) {
         links[node]?.append(kind, body)
+    }
+
+    /// Records that a group which this node shares with `node` has fallen asleep.
+    func didSleep(with node: NodeID, at now: Instant) {
+        links[node]?.pulse.didSleep(at: now, tuning)
+    }
+
+    /// Records a frame of replication messages from `node`.
+    func didHear(_ node: NodeID, at now: Instant) { links[node]?.pulse.didHear(at: now) }
+
+    /// Sends a heartbeat to each peer that shares a sleeping group. Returns those of them that have just gone silent,
+    /// and when they were last heard.
+    func pulse(at now: Instant) -> [(node: NodeID, since: Instant)] {
+        links.elements.compactMap { link in
+            if link.pulse.isNeeded(at: now) { link.sendPulse() }
+            return link.pulse.takeSilence(at: now, tuning).map { (link.target, $0) }
+        }
     }
 
     /// Pings every connected peer.

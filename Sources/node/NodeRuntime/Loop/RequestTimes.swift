@@ -1,4 +1,4 @@
-// How long requests take on this node, how much it is strained by them, and where the time of slow ones went.
+// How long requests take on this node, and where the time of slow ones went.
 
 import KVBase
 import NodeCore
@@ -39,32 +39,24 @@ struct RequestTimes {
     private static let stagesMax = 64
 
     var slowBound: SlowBound
-    private var latency = ForegroundLatency()
     private(set) var answered: [CompletedRequest] = []
     /// The runs of consecutive entries of `answered` that metrics count alike.
     private(set) var runs: [Range<Int>] = []
-    /// The arrival times (`Waiter.received`) of the quorum requests that got their response in this turn.
-    private var completedQuorumRequests: [UInt32] = []
+    /// The requests answered and the writes applied since the last call of `takeClientWork`.
+    private var clientWork = 0
     /// The stages of slow writes, from applying to the end of the turn.
     private var stages: [(waiter: Waiter, stages: WriteStages)] = []
     /// When the last turn ended, and how long the loop had been busy by then.
     private(set) var turnEnd = Instant.origin
     private var busyBefore: UInt64 = 0
-    /// Until this time background work may be slowing requests, so their latency does not update the baseline.
-    private var disturbedUntil = Instant.origin
     private var slowestMicroseconds: UInt32 = 0
 
     init(slowAfter: Nanoseconds) { slowBound = SlowBound(duration: slowAfter) }
 
-    /// The p99 latency of requests, in percent of the latency bound that background work must respect. It is 0 if there
-    /// are too few requests to measure.
-    var strain: UInt32 { latency.strain }
+    /// Counts work for clients that is no answer of a leader: a quorum request, or an applied batch of writes.
+    mutating func recordClientWork() { clientWork += 1 }
 
-    /// Records that background work, here or on a follower, may be slowing requests for the next two seconds.
-    mutating func recordDisturbance(at now: Instant) { disturbedUntil = now + .seconds(2) }
-
-    /// Updates the p99 latency and its baseline. Call it every `LatencyWindow.slice`.
-    mutating func advance(to now: Instant) { latency.advance(isDisturbed: now < disturbedUntil) }
+    mutating func takeClientWork() -> Int { exchange(&clientWork, with: 0) }
 
     // MARK: The turn
 
@@ -85,28 +77,20 @@ struct RequestTimes {
         runs.append(first..<answered.count)
     }
 
-    mutating func recordRange(receivedAt received: UInt32) {
-        completedQuorumRequests.append(received)
-    }
-
     /// Records the end of a turn, just before its responses are sent.
     mutating func endTurn(at now: Instant, busyNanoseconds: UInt64) {
         turnEnd = now
         busyBefore = busyNanoseconds
         for run in runs {
             let took = now.microseconds &- answered[run.lowerBound].waiter.received
-            latency.add(microseconds: took, count: run.count)
             slowestMicroseconds = max(slowestMicroseconds, took)
         }
-        for received in completedQuorumRequests {
-            latency.add(microseconds: now.microseconds &- received)
-        }
+        clientWork += answered.count
     }
 
     mutating func forgetTurn() {
         answered.removeAll(keepingCapacity: true)
         runs.removeAll(keepingCapacity: true)
-        completedQuorumRequests.removeAll(keepingCapacity: true)
         stages.removeAll(keepingCapacity: true)
     }
 

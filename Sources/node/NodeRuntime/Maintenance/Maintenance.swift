@@ -42,8 +42,8 @@ final class Maintenance {
             return
         }
         let clock = Timestamp(milliseconds: time / 1_000_000)
-        for replica in replicas.all where replica.isRaftGroup && replica.mayCopy {
-            if EntryTime.needsCorrection(replica.store.state.time, clock: clock) {
+        for replica in replicas.all where replica.isLeader && replica.isRaftGroup {
+            if EntryTime.needsCorrection(replica.store.state.time, clock: clock), replica.mayCopy {
                 replica.logMark(nil)
             }
         }

@@ -45,11 +45,11 @@ final class PageSweep {
             guard replica.isLeader, !replica.isFailed, !replica.isInstallingSnapshot else {
                 continue
             }
-            let term = replica.core.term
             var backlogs: [PageBacklog] = []
             for owned in store.state.shards.elements
             where tables.contains(owned.shard.table) && owned.phase == .owned && owned.hasWholeSlots
             {
+                let term = replica.core.term
                 var backlog =
                     former[owned.shard.id]
                     ?? PageBacklog(owned, in: store.id, term: term)

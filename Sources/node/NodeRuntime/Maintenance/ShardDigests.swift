@@ -29,6 +29,10 @@ final class ShardDigestScan: Sendable {
         /// The disk's `Disk.index`.
         var disk: Int
         var ioClass: IOClass
+
+        /// Whether the class's rate limits the digests. Those of a replacement transfer nothing, and the group lacks
+        /// a replica until they end, so only the workers' time limits them.
+        var isRateLimited: Bool { ioClass != .repair }
     }
 
     let group: GroupID
@@ -138,7 +142,7 @@ final class ShardDigestScan: Sendable {
 /// keeps them for heartbeats to report.
 final class ShardDigests {
     /// The most digests at a time, since each holds a view of an engine.
-    private static let jobsMax = 32
+    private static let jobsMax = 64
     /// How long, and how many, digests are reported other than those that a move waits for. Verifications and
     /// replacements ask for one of every shard, so heartbeats must not keep them all.
     private static let lifetime = Nanoseconds.seconds(30)
@@ -202,10 +206,11 @@ final class ShardDigests {
             else {
                 return endSlice(in: lane, on: disk, bytes: 0)
             }
-            let recordsBefore = job.current.digest.records
             let scan = job.nextScan(for: store.sizes)
+            let unrated = disk.scheduler.limited(IOGrant(rate: IOBudget.unlimited))
+            let bytesMax = (lane.isRateLimited ? grant : unrated).bytes
             context.jobs.fetch(on: disk.scanner) {
-                job.digestSlice(bytesMax: grant.bytes, counting: scan)
+                job.digestSlice(bytesMax: bytesMax, counting: scan)
             } then: { [unowned self] (slice: (bytes: Int, scan: SegmentScan?)) in
                 if let scan = slice.scan { store.sizes.record(scan) }
                 let progress = job.current
@@ -216,9 +221,7 @@ final class ShardDigests {
                     finish(job, progress)
                     jobs.removeAll { $0 === job }
                 }
-                endSlice(
-                    in: lane, on: disk, bytes: slice.bytes,
-                    records: Int(progress.digest.records - recordsBefore))
+                endSlice(in: lane, on: disk, bytes: slice.bytes)
             }
         }
     }
@@ -232,10 +235,8 @@ final class ShardDigests {
         return nil
     }
 
-    private func endSlice(
-        in lane: ShardDigestScan.Lane, on disk: Disk, bytes: Int, records: Int = 0
-    ) {
-        disk.scheduler.charge(lane.ioClass, bytes: bytes, records: records)
+    private func endSlice(in lane: ShardDigestScan.Lane, on disk: Disk, bytes: Int) {
+        disk.scheduler.charge(lane.ioClass, bytes: bytes, cost: lane.isRateLimited ? bytes : 0)
         busyLanes.remove(lane)
         continueDigests(in: lane, on: disk)
     }

@@ -64,7 +64,7 @@ final class SizeScanner {
     }
 
     private func isScanned(_ replica: any HostedReplica) -> Bool {
-        replicas.replica(of: replica.group) === replica && replica.isLeader && !replica.isFailed
+        replica.isLeader && !replica.isFailed && replicas.replica(of: replica.group) === replica
     }
 
     /// Requests the group's next scan step from the disk's scheduler, whose queue makes groups take turns.

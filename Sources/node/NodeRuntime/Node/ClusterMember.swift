@@ -44,11 +44,10 @@ final class ClusterMember: ControllerLinkDelegate {
         }
     }
 
-    func heartbeat(sequence: UInt64, shards: [ShardReport], loadNumber: inout UInt64, isFirst: Bool)
+    func heartbeat(_ sent: inout SentHeartbeats, _ scope: HeartbeatScope, shards: [ShardReport])
         -> NodeHeartbeat
     {
-        reporter.heartbeat(
-            sequence: sequence, shards: shards, loadNumber: &loadNumber, isFirst: isFirst)
+        reporter.heartbeat(&sent, scope, shards: shards)
     }
 
     func didRegister(_ admission: NodeAdmission) throws(DatabaseError) {

@@ -3,8 +3,12 @@ import EventLoop
 import KVBase
 import NodeCore
 import RPC
+import ReplicationCore
 import SystemdSupport
 import WireProtocol
+
+/// The replicas that a heartbeat to the controller must report.
+enum HeartbeatScope { case all, awake }
 
 /// Gives the parts of a node their event loop, clocks, log, settings, cluster map and peer connections. It refers to
 /// no part, disk or replica, so a test can create one without a node. Confined to the loop's thread.
@@ -28,7 +32,7 @@ final class NodeContext {
     var isStopping = false
     /// The node is about to stop, so its leaders accept no more requests.
     @exclusivity(unchecked) var refusesRequests = false
-    private var isHeartbeatDue = false
+    private var dueHeartbeat: HeartbeatScope?
 
     init(
         settings: NodeSettings, limits: NodeLimits, cluster: ClusterView, random: SeededRandom,
@@ -43,7 +47,9 @@ final class NodeContext {
         transport.clock = clock
         times = RequestTimes(slowAfter: settings.slowRequest)
         var hello: (NodeID) -> Hello = { _ in Hello(role: .node, cluster: 0, name: "") }
-        peers = PeerLinks(transport: transport, unsentBytesMax: memory.bytesMax / 8) { hello($0) }
+        peers = PeerLinks(
+            transport: transport, unsentBytesMax: memory.bytesMax / 8, tuning: limits.tuning
+        ) { hello($0) }
         jobs = Completions(loop) { _ in }
         hello = { [unowned self] expected in self.hello(expects: expected) }
     }
@@ -67,8 +73,10 @@ final class NodeContext {
     }
 
     /// Requests a heartbeat at the end of this turn, for a change that the controller should not wait for.
-    func reportSoon() { isHeartbeatDue = true }
+    func reportSoon(_ scope: HeartbeatScope = .all) {
+        if dueHeartbeat != .all { dueHeartbeat = scope }
+    }
 
-    /// Returns whether a heartbeat was requested since the last call.
-    func takeHeartbeatRequest() -> Bool { exchange(&isHeartbeatDue, with: false) }
+    /// Returns the heartbeat that was requested since the last call, if any.
+    func takeHeartbeatRequest() -> HeartbeatScope? { dueHeartbeat.take() }
 }

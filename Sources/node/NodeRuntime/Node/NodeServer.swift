@@ -22,7 +22,7 @@ import WitnessStore
 final class NodeServer: LoopService {
     static let heartbeatInterval = Nanoseconds.milliseconds(150)
     /// How often routers are told again who leads, since a controller that lost contact with a leader may have told
-    /// them that there is none.
+    /// them that there is none. Sleeping leaders tell them every second.
     static let reminderInterval = Nanoseconds.milliseconds(250)
 
     let context: NodeContext
@@ -57,10 +57,11 @@ final class NodeServer: LoopService {
     private let costs: RequestCosts
     private let loadReporter: LoadReporter
 
+    private let sleeping: SleepingGroups
     private let maintenance: Maintenance
     private let backup: BackupAgent
     private let shardReads: ShardReadServer
-    private let strainExchange: StrainExchange
+    private let pacing: BackgroundPacing
 
     var loop: EventLoop { context.loop }
     var metrics: NodeMetrics { context.metrics }
@@ -84,6 +85,8 @@ final class NodeServer: LoopService {
         self.status = status
         let readers = Helpers(
             name: "read", countMax: settings.readThreads - 1, processors: environment.processors)
+        let pacing = BackgroundPacing(vitals: vitals, metrics: metrics.backgroundIO)
+        self.pacing = pacing
         var opening = directories
         disks = try opening.open {
             (index, path, expectExisting) throws(DatabaseError) in
@@ -100,7 +103,8 @@ final class NodeServer: LoopService {
             return try Disk(
                 index: index, path: path, storage: storage,
                 scrubBytesPerSecond: settings.scrubBytesPerSecond,
-                grantBytesMax: limits.grantBytesMax, metrics: metrics)
+                grantBytesMax: limits.grantBytesMax, budget: pacing.makeDiskBudget(),
+                metrics: metrics)
         }
         var hook: () -> Void = {}
         loop.onTurnEnd { hook() }
@@ -116,6 +120,7 @@ final class NodeServer: LoopService {
             memory: NodeMemory(memoryBytes: environment.memoryBytes, settings))
         witness = NodeWitness(context, replicas: replicas, disks: disks)
         controllers = ControllerLinks(context)
+        sleeping = SleepingGroups(context, replicas: replicas)
         maintenance = Maintenance(context, replicas: replicas, disks: disks)
         backup = BackupAgent(
             context, replicas: replicas, disks: disks, changes: changes,
@@ -125,7 +130,6 @@ final class NodeServer: LoopService {
             replicas[$0]?.endpoint($1)
         }
         shardReads = ShardReadServer(context, replicas: replicas)
-        strainExchange = StrainExchange(context, replicas: replicas, disks: disks)
         hub = HubServer(context, replicas: replicas, seed: incarnation)
         quorum = QuorumService(
             context, replicas: replicas, sessions: sessions,
@@ -150,7 +154,8 @@ final class NodeServer: LoopService {
                 context: context, replicas: replicas, sessions: sessions, costs: costs),
             diskSupervisor: diskSupervisor, maintenance: maintenance, backup: backup,
             archiveReads: archiveReads, transfers: transfers, shardReads: shardReads,
-            programWorkers: ProgramWorkers(context, vitals: vitals), observer: observer)
+            programWorkers: ProgramWorkers(context, vitals: vitals, budget: pacing.programBudget),
+            observer: observer)
         lifecycle = ReplicaLifecycle(
             context, replicas: replicas, disks: disks, changes: changes,
             garbage: maintenance.garbage,
@@ -203,7 +208,7 @@ final class NodeServer: LoopService {
         loop.onTurnEnd { [unowned self] in costs.endTurn() }
         member.start()
         let handlers = InboundConnection.Handlers(
-            services: services, quorum: quorum, hub: hub, strainExchange: strainExchange,
+            services: services, quorum: quorum, hub: hub,
             witness: witness, keyring: keyring, metadataCopies: member.metadataCopies,
             sendInventory: { [member, keyring] in member.sendInventory(to: $0, keyring: keyring) },
             didClose: { [unowned self] closed in inbound.removeAll { $0 === closed } })
@@ -232,15 +237,17 @@ final class NodeServer: LoopService {
         reporter.publishStatus()
         services.ticker.start { [unowned self] in tick() }
         every(Self.heartbeatInterval) {
-            $0.context.reportSoon()
+            $0.context.reportSoon(.awake)
             if $0.witness.takeNewsForControllers() { $0.controllers.sendStatements() }
         }
         every(WitnessFile.saveInterval) { $0.witness.save() }
         every(Self.reminderInterval) {
-            $0.services.leaderNotices.remindRouters()
-            $0.hub.checkLeadership()
+            $0.services.leaderNotices.remindRouters(of: $0.replicas.awake(since: $0.now))
+            $0.hub.resignIfReplaced()
         }
-        every(LatencyWindow.slice) { $0.strainExchange.advance() }
+        every(BackgroundCPU.interval) {
+            $0.pacing.advance(requests: $0.context.times.takeClientWork(), disks: $0.disks)
+        }
         every(TelemetryReport.interval, first: TelemetryReporter.firstReportDelay) {
             $0.reporter.reportTelemetry()
         }
@@ -302,12 +309,13 @@ final class NodeServer: LoopService {
         status.countTick()
         diskSupervisor.probe()
         let now = now
-        for replica in replicas.elements where replica.restsUntil <= now { replica.tick(now) }
+        for group in replicas.schedule.due(at: now) { replicas[group]?.tick(now) }
+        let pulseDue = sleeping.tick(now)
         diskSupervisor.tick()
         quorum.tick(witness)
         maintenance.garbage.step(isBackupRecovering: backup.capture?.uploader.isRecovering == true)
         guard !replicas.hasOwners, maintenance.garbage.isEmpty else { return .origin }
-        return replicas.elements.reduce(.distantFuture) { min($0, $1.restsUntil) }
+        return min(pulseDue, replicas.schedule.nextTick)
     }
 
     private func everySecond() {
@@ -322,6 +330,8 @@ final class NodeServer: LoopService {
                 replica.disk.releaseReserves()
             }
         }
+        sleeping.review()
+        services.leaderNotices.remindRouters(of: replicas.elements.filter { $0.core.isAsleep })
         maintenance.scanShards()
         loadReporter.measure(canReport: controllers.canReport)
         // Pings travel beside the data path, one to each peer, however many groups there are.

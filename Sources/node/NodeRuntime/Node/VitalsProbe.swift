@@ -12,6 +12,10 @@ protocol VitalsSource {
     /// Reads the CPU time of the calling thread, which costs a system call.
     var threadClock: @Sendable () -> Nanoseconds { get }
     var processTime: Nanoseconds { get }
+    /// The total time in which the event loop was ready to run but had no processor.
+    var loopWait: Nanoseconds { get }
+    /// The CPU quota in thousandths of a core, as of the last `take`.
+    var cpuQuota: UInt64? { get }
     /// Starts measuring. Call this and `take` on the event loop's thread.
     func start() throws(DatabaseError)
     /// Returns the CPU use and process stalls measured since the previous call.
@@ -22,36 +26,36 @@ protocol VitalsSource {
 /// Measures CPU time and process stalls. Stalls are detected by a thread that only sleeps, because the event loop is
 /// also late when it is merely busy.
 final class VitalsProbe: VitalsSource, Sendable {
-    private static let quotaInterval = Nanoseconds.seconds(2)
-
     private let meter = Mutex(VitalsMeter(cpuTime: VitalsProbe.threadCPUTime, now: .monotonic))
-    private let quota = Mutex<UInt64?>(nil)
+    /// The reader for the event loop's thread, from `start` on.
+    private let supply = Mutex<CPUSupply?>(nil)
+    private let quotaLimit = Mutex<UInt64?>(nil)
     private let closed = Latch<Void>()
 
     var threadClock: @Sendable () -> Nanoseconds { { Self.threadCPUTime } }
     var processTime: Nanoseconds { Self.read(CLOCK_PROCESS_CPUTIME_ID) }
+    var loopWait: Nanoseconds { supply.withLock { $0 }?.runQueueWait() ?? .zero }
+    var cpuQuota: UInt64? { quotaLimit.withLock { $0 } }
 
     func start() throws(DatabaseError) {
+        supply.withLock { $0 = CPUSupply() }
         _ = take()
         _ = try NamedThread(name: "stall-probe") { [self] in
-            var quotaDue = Instant.origin
             repeat {
-                if Instant.monotonic >= quotaDue {
-                    let current = ProcessLimits.cpuQuota()
-                    quota.withLock { $0 = current }
-                    quotaDue = .monotonic + Self.quotaInterval
-                }
                 meter.withLock { $0.recordWakeUp(at: .monotonic) }
             } while closed.wait(VitalsMeter.sleepTime) == nil
         }
     }
 
     func take() -> NodeVitals {
-        let quota = quota.withLock { $0 }
+        // The totals must cover the same window as the CPU times, so they are read here. The files are in memory.
+        let quota = CPUSupply.quota()
+        quotaLimit.withLock { $0 = quota?.limit }
+        let denial = VitalsMeter.Denial(waiting: loopWait, throttled: quota?.exhaustedTime ?? .zero)
         return meter.withLock {
             $0.sample(
-                cpuTime: Self.threadCPUTime, processTime: processTime, quota: quota, now: .monotonic
-            )
+                cpuTime: Self.threadCPUTime, processTime: processTime, quota: quota?.limit,
+                denial: denial, now: .monotonic)
         }
     }
 

@@ -68,6 +68,7 @@ final class WorkerEvaluation: ProgramThread, @unchecked Sendable {
         if isSimulated {
             cpuTime = cpuTime + simulatedStep
         } else if Instant.monotonic >= nextReading {
+            if !isCancelled, !isKilled { WorkerThread.pacer?.pace(at: .step) }
             (cpuTime, nextReading) = (threadClock(), .monotonic + Self.readingInterval)
         }
         return cpuTime

@@ -50,6 +50,7 @@ final class ProgramWorkers {
     private let context: NodeContext
     private let threadClock: @Sendable () -> Nanoseconds
     private let memory: NodeMemory
+    private let budget: WorkerBudget
     @exclusivity(unchecked) private(set) var limits = ProgramLimits.standard
     private var controllerTerm = Term.none
     private var tickets: [UInt64: Ticket] = [:]
@@ -58,8 +59,8 @@ final class ProgramWorkers {
     private var idleThreads: [WorkerThread] = []
     private var cleaner: WorkerThread?
 
-    init(_ context: NodeContext, vitals: any VitalsSource) {
-        (self.context, threadClock) = (context, vitals.threadClock)
+    init(_ context: NodeContext, vitals: any VitalsSource, budget: WorkerBudget) {
+        (self.context, threadClock, self.budget) = (context, vitals.threadClock, budget)
         memory = context.memory
         configure(nil, term: .none)
     }
@@ -96,7 +97,7 @@ final class ProgramWorkers {
         makeView: (ProgramBudget) throws(DatabaseError) -> ShardView
     ) throws(DatabaseError) {
         if idleThreads.isEmpty {
-            threads.append(try WorkerThread(name: "program-\(threads.count)", isBackground: true))
+            threads.append(try budget.makeThread(name: "program-\(threads.count)"))
             idleThreads.append(threads.last!)
         }
         let (id, limits) = (ticket.request.id, limits)
@@ -142,7 +143,7 @@ final class ProgramWorkers {
             return attempt.summary != nil || attempt.misses.keys.count > ProgramSummary.threshold
         }
         guard isLarge else { return }
-        cleaner = cleaner ?? (try? WorkerThread(name: "program-free", isBackground: true))
+        cleaner = cleaner ?? (try? budget.makeThread(name: "program-free"))
         cleaner?.submit { shared.value.withLock { $0 = nil } }
     }
 

@@ -83,7 +83,6 @@ final class AntiEntropyWorkers {
 
     func receive(_ response: QuorumReply) {
         guard let asked = sent.removeValue(forKey: response.number) else { return }
-        kept[asked.shard]?.scheduler.observe(peerStrain: UInt32(response.strain))
         var response = response
         response.number = asked.number
         step(asked.shard) { worker, effects in
@@ -183,7 +182,7 @@ final class AntiEntropyWorkers {
             entry.worker.setPlacement(held.placement)
             entry.isPaused = held.placement.joiningOwner.map(replica.snapshots.isHeld) ?? false
             entry.worker.setUnreachable(away, now: context.now)
-            entry.worker.pageBytes = IOGrant(rate: entry.scheduler.rate(of: .move)).chunkBytes
+            entry.worker.pageBytes = entry.scheduler.chunkBytes(of: .move)
             entry.newestDelete = ranges.newestDelete(in: shard)
         }
     }
@@ -221,7 +220,7 @@ final class AntiEntropyWorkers {
         guard let bytes = content.copiedBytes else { return }
         kept.update(shard) { entry in
             entry.hasGrant = false
-            entry.scheduler.charge(.move, bytes: bytes)
+            entry.scheduler.charge(.move, bytes: bytes, step: .onLoop)
         }
     }
 

@@ -99,7 +99,7 @@ final class QuorumRestores {
             }
             work.refill.read(entries, from: chunk.from, to: chunk.to)
             let bytes = entries.reduce(0) { $0 + $1.byteCount }
-            replica.disk.scheduler.charge(.move, bytes: bytes)
+            replica.disk.scheduler.charge(.move, bytes: bytes, step: .onLoop)
         } catch {
             work.damage = "the backup contains an invalid record: \(error.message)"
         }
@@ -113,10 +113,6 @@ final class QuorumRestores {
     func receive(_ response: QuorumReply) -> Bool {
         guard response.number > Self.firstNumber else { return false }
         guard let asked = sent.removeValue(forKey: response.number) else { return true }
-        if let work = works[asked.shard] {
-            replicas[owner: work.replica]?.disk.scheduler.observe(
-                peerStrain: UInt32(response.strain))
-        }
         switch response.content {
         case .key(.stored): break
         // This node's replica may have missed pages, and with them the progress.
@@ -162,7 +158,7 @@ final class QuorumRestores {
         guard isGranted || scheduler.isReady(.move) else {
             return requestStep(of: work, from: scheduler)
         }
-        let chunkBytes = IOGrant(rate: scheduler.rate(of: .move)).chunkBytes
+        let chunkBytes = scheduler.chunkBytes(of: .move)
         archiveReads.ask(
             work.records, for: owned, of: replica.group, from: progress.cursor,
             bytesMax: min(UInt32(chunkBytes), Self.pageBytesMax)

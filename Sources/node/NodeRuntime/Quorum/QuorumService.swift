@@ -80,7 +80,6 @@ final class QuorumService {
                 return
             }
             context.metrics.rangeWrites.increment()
-            if request.content.carriesPage { context.times.recordDisturbance(at: context.now) }
             if let refusal = lackOfSpace(for: request, in: replica) {
                 return respond(requester, request.number, epoch, .key(refusal))
             }
@@ -262,12 +261,10 @@ final class QuorumService {
         _ requester: RangeRequester, _ number: UInt64, _ epoch: Epoch,
         _ content: QuorumReply.Content
     ) {
-        let response = QuorumReply(
-            number: number, epoch: epoch, strain: UInt8(clamping: context.times.strain),
-            content: content)
+        let response = QuorumReply(number: number, epoch: epoch, content: content)
         switch requester {
         case .router(let waiter):
-            context.times.recordRange(receivedAt: waiter.received)
+            context.times.recordClientWork()
             sessions.session(of: waiter)?.respond(as: .quorumResponses) {
                 response.encode(into: &$0)
             }
@@ -351,12 +348,6 @@ extension QuorumRequest.Content {
         switch self {
         case .key(_, .store(let record, _)): !record.values.isEmpty
         case .key(_, .put(let value, _)): value != nil
-        default: carriesPage
-        }
-    }
-
-    fileprivate var carriesPage: Bool {
-        switch self {
         case .copies(let entries), .fill(let entries, _, _), .refill(let entries, _):
             !entries.isEmpty
         default: false

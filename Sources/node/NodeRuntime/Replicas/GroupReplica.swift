@@ -8,10 +8,22 @@ import SystemdSupport
 /// In a turn, requests collect in `writes`, `propose` gives them to `raft` as entries, and `applyCommitted` has `applier`
 /// write the committed ones to the engine in one batch.
 final class GroupReplica: HandoverReplica, ImportingReplica {
-    /// The time before which `tick` has nothing to do. It is the first property, beside the reference count, so that
-    /// skipping an idle replica touches one cache line.
-    @exclusivity(unchecked) private(set) var restsUntil = Instant.origin {
-        didSet { if restsUntil < oldValue { services.ticker.expectWork(at: restsUntil) } }
+    /// The time before which `tick` has nothing to do. It grows with almost every message, so the node's schedule
+    /// hears only when it falls.
+    @exclusivity(unchecked) private var restsUntil = Instant.origin {
+        didSet {
+            guard restsUntil < oldValue else { return }
+            services.replicas.schedule.hurryTick(to: restsUntil, for: group)
+            services.ticker.expectWork(at: restsUntil)
+        }
+    }
+    /// Whether the replica sleeps with nothing left to do, so that its report does not change.
+    @exclusivity(unchecked) private var isDormant = false {
+        didSet {
+            guard isDormant != oldValue, services.replicas[group] === self else { return }
+            services.replicas.schedule.setAsleepSince(
+                isDormant ? context.now : .distantFuture, for: group)
+        }
     }
     let services: ReplicaServices
     let context: NodeContext
@@ -61,7 +73,11 @@ final class GroupReplica: HandoverReplica, ImportingReplica {
             raft, writes: writes, importer: importer, intake: intake,
             workers: services.programWorkers)
         applier = LogApplier(raft, writes: writes, records: records, intake: intake)
-        records.didFindDamage = { [weak self] in self?.stop(because: "a record is damaged") }
+        // A weak reference would slow down every use of the replica.
+        records.didFindDamage = { [replicas = services.replicas] in
+            guard let replica = replicas[store.group], replica.store === store else { return }
+            replica.stop(because: "a record is damaged")
+        }
         if !store.retained.isEmpty { watchRetainedRanges() }
     }
 
@@ -112,6 +128,7 @@ final class GroupReplica: HandoverReplica, ImportingReplica {
         performEffects()
         writes.respondForAll()
         if restsUntil != .origin { restsUntil = nextWork }
+        isDormant = raft.core.isAsleep && restsUntil != .origin
     }
 
     private func performEffects() {
@@ -137,7 +154,10 @@ final class GroupReplica: HandoverReplica, ImportingReplica {
         context.reportSoon()
     }
 
+    /// Does the work that is due, and schedules the next tick.
     func tick(_ now: Instant) {
+        defer { services.replicas.schedule.setTickDue(restsUntil, for: group) }
+        guard restsUntil <= now else { return }
         if raft.core.deadline <= now { step(.tick) }
         if raft.backlog.isDue { raft.markDirty() }
         if writes.orphansUntil <= now, !applier.isFetching { writes.failOrphans() }
@@ -167,6 +187,7 @@ final class GroupReplica: HandoverReplica, ImportingReplica {
         if isInstallingSnapshot, snapshots.space.isDroppingRecords { return }
         guard raft.accepts(message), let message = admit(message, from: from) else { return }
         step(.message(from: from, message))
+        if case .sleep = message { context.peers.didSleep(with: sender, at: context.now) }
         // For stale reads, a heartbeat proves the age of the state only once the backlog is applied.
         if case .heartbeat(_, _, _, _, .some, _) = message, raft.backlog.isDue { raft.markDirty() }
         // A replacement waits for the follower's new position.
@@ -246,13 +267,15 @@ final class GroupReplica: HandoverReplica, ImportingReplica {
 
     /// Stops the replica for good. Logged requests may have reached the followers, so their outcome is unknown.
     func end(_ error: DatabaseError) {
+        // The node lives on, so sleeping members would not notice.
+        if raft.core.isAsleep { step(.wake) }
         raft.failure = error
         writes.abandonLogged(error.asUnknownOutcome)
         refusePending()
         raft.refuseAllReads()
         raft.backlog.removeAll()
         abandonLeaderWork()
-        restsUntil = .origin
+        (restsUntil, isDormant) = (.origin, false)
         snapshots.end()
     }
 

@@ -84,6 +84,7 @@ final class LogApplier {
                     requests.map { $0.waiters.count == Int(batch.count) } ?? true,
                     "each step of an entry has one waiter")
                 store.changes.contents.state.beginBatch(at: batch.time)
+                context.times.recordClientWork()
                 intake.costs.didApply(
                     writes: Int(batch.count), bytes: payload.count, isQuorum: !store.isRaftGroup)
                 // Outcomes are kept only for recent entries: no router waits for the old ones that a restart replays.

@@ -11,6 +11,8 @@ final class RaftDriver {
     /// one batch costs much less than many.
     private static let followerBatchBytes = 16 << 10
     private static let knownNodesMax = 256
+    /// How long a group stays awake after a request that a lease makes faster, so that even rare ones find it.
+    private static let leaseDemand = Nanoseconds.seconds(600)
 
     let store: ReplicaStore
     let disk: Disk
@@ -43,6 +45,9 @@ final class RaftDriver {
     private var nextMembershipToken: UInt64 = 1
     /// After an append was dropped for lack of capacity, all appends are dropped until this time.
     private var silentUntil = Instant.origin
+    /// When the replica's role last changed, which for a leader is its election.
+    private(set) var leadingSince = Instant.origin
+    private var leaseNeededUntil = Instant.origin
     /// The confirmation that new reads share, until it is passed to the core: at the end of the turn in which no
     /// earlier round is in flight, or before a write.
     @exclusivity(unchecked) private var openConfirmation: UInt32?
@@ -94,6 +99,7 @@ final class RaftDriver {
         for (to, message) in effects.messages {
             guard let node = nodeOf(to) else { continue }
             context.peers.send(message, group: store.group, from: store.replica, to: to, node: node)
+            if case .sleep = message { context.peers.didSleep(with: node, at: context.now) }
         }
         guard !effects.committed.isEmpty else { return }
         backlog.append(effects.committed, at: context.now)
@@ -112,6 +118,7 @@ final class RaftDriver {
         for reason in effects.leadershipChanges { context.metrics.countLeaderChange(reason) }
         effects.removeAll()
 
+        if remaining.1 { leadingSince = context.now }
         if isRefused { onRefusal() }
         // A confirmation from a later term would prove nothing about the values that were read in this one.
         if remaining.1, let number = openConfirmation.take() { refuseReads(number) }
@@ -133,6 +140,16 @@ final class RaftDriver {
 
     /// Makes the core track when every voter has stored the log up to `index`.
     func awaitAllVoters(through index: LogIndex) { core.awaitAllVoters(through: index) }
+
+    /// Sets whether the idle group may sleep, unless requests have needed its lease lately.
+    func allowSleep(_ isAllowed: Bool, at now: Instant) {
+        core.maySleep = isAllowed && now >= leaseNeededUntil
+    }
+
+    /// Keeps the group from falling asleep for a while, because a request has needed its lease. It does not wake it.
+    func keepLease(at now: Instant) {
+        (leaseNeededUntil, core.maySleep) = (now + Self.leaseDemand, false)
+    }
 
     /// Limits the entries that later compactions keep in memory.
     func limitRetention(to bytes: Int) { core.retentionShare = bytes }
@@ -271,9 +288,9 @@ final class RaftDriver {
     /// Returns the followers that have not responded to this leader for a second, although each gets 20 heartbeats a
     /// second. Returns none unless this replica leads.
     func silentFollowers(now: Instant) -> [ReplicaID] {
-        guard isLeader else { return [] }
+        guard isLeader, !core.isAsleep else { return [] }
         return core.progress.filter { follower in
-            follower.acknowledgedAt.map { now - $0 > .seconds(1) } ?? true
+            follower.silence(at: now).map { $0 > .seconds(1) } ?? true
         }.map(\.member.replica)
     }
 

@@ -246,17 +246,25 @@ final class RecordReader {
     // MARK: Stale reads
 
     /// Responds with the locally applied record and a bound on its staleness, regardless of pending writes. A replica
-    /// that is too far behind refuses, and the router asks another one. Returns false if the read must be retried.
+    /// that is too far behind refuses, and the router asks another one. Such a leader, as in a sleeping group, has the
+    /// read confirmed instead. Returns false if the read must be retried.
     func readStale(_ operation: ClientOperation, _ waiter: Waiter) -> Bool {
         do throws(DatabaseError) {
             let ageMax = try operation.ageMax()
-            guard operation.code == .get, !store.isSwitching,
-                let age = raft.core.leaseState.stateAge(at: context.now), age <= ageMax
-            else {
+            guard operation.code == .get, !store.isSwitching else {
                 raft.respondNotLeader(waiter)
                 return true
             }
-            return try respondStale(operation, waiter, age)
+            let now = context.now
+            if raft.isLeader { raft.keepLease(at: now) }
+            if let age = raft.core.leaseState.stateAge(at: now), age <= ageMax {
+                return try respondStale(operation, waiter, age)
+            }
+            guard raft.core.canRead, !raft.isFailed else {
+                raft.respondNotLeader(waiter)
+                return true
+            }
+            return try respondStale(operation, raft.confirming(waiter), .zero)
         } catch {
             raft.refuse(waiter, error)
             return true
@@ -265,7 +273,7 @@ final class RecordReader {
 
     private func mayAwaitConversion(_ owned: OwnedShard) throws(DatabaseError) -> Bool {
         let shard = owned.shard
-        guard !raft.core.holdsLease(at: context.now),
+        guard
             conversions.mayInclude(
                 shard.id, range: shard.range,
                 isConvertedHash: context.cluster.map.tables[shard.table]?.isConvertedHash)
@@ -285,7 +293,9 @@ final class RecordReader {
         _ operation: ClientOperation, _ waiter: Waiter, _ age: Nanoseconds
     ) throws(DatabaseError) -> Bool {
         let owned = try store.locate(operation)
-        guard owned.isFinal(store.key.routedKey), try !mayAwaitConversion(owned) else {
+        // Only a leader's state has the age zero, and it lacks no conversion.
+        let isIncomplete = if age == .zero { false } else { try mayAwaitConversion(owned) }
+        guard owned.isFinal(store.key.routedKey), !isIncomplete else {
             // The record may be elsewhere. The router tries the leader next.
             raft.respondNotLeader(waiter)
             return true

@@ -1,4 +1,5 @@
 import KVBase
+import NodeCore
 import ShardCore
 
 /// Lets background work find replicas, but not add or remove them.
@@ -16,6 +17,10 @@ final class ReplicaRegistry<Element: HostedReplica>: ReplicaLookup {
     /// The replicas by group. Read threads also use this, but only while the event loop waits for them.
     @exclusivity(unchecked) private var byGroup = SortedRecords<GroupID, Element>()
     private var ownersByID: [ReplicaID: Element] = [:]
+    /// The value of `all`, until a replica is added or removed.
+    private var listed: [any HostedReplica]?
+    /// It has an entry for each replica, which the replica keeps up to date.
+    @exclusivity(unchecked) var schedule = ReplicaSchedule()
 
     @inline(__always) subscript(group: GroupID) -> Element? { byGroup[group] }
     subscript(owner id: ReplicaID) -> Element? { ownersByID[id] }
@@ -27,18 +32,33 @@ final class ReplicaRegistry<Element: HostedReplica>: ReplicaLookup {
     var owners: [Element] { ownersByID.sortedByKey.map(\.value) }
     var hasOwners: Bool { !ownersByID.isEmpty }
 
-    var all: [any HostedReplica] { elements.map { $0 } }
+    /// Returns the replicas that have been awake at `time` or later, in order of their group ids.
+    func awake(since time: Instant) -> [Element] {
+        schedule.awake(since: time).compactMap { byGroup[$0] }
+    }
+
+    var all: [any HostedReplica] {
+        if listed == nil { listed = elements.map { $0 } }
+        return listed ?? []
+    }
+
     func replica(of group: GroupID) -> (any HostedReplica)? { byGroup[group] }
 
     func add(_ replica: Element) {
         byGroup.set(replica, for: replica.group)
+        schedule.add(replica.group)
+        listed = nil
         if !replica.isRaftGroup { ownersByID[replica.id] = replica }
     }
 
     func remove(_ replica: Element) {
         byGroup.remove(replica.group)
+        schedule.remove(replica.group)
+        listed = nil
         ownersByID[replica.id] = nil
     }
 
-    func removeAll() { (byGroup, ownersByID) = (SortedRecords(), [:]) }
+    func removeAll() {
+        (byGroup, ownersByID, listed, schedule) = (SortedRecords(), [:], nil, ReplicaSchedule())
+    }
 }

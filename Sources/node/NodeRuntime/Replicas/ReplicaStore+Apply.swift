@@ -298,6 +298,8 @@ extension ReplicaStore {
             switch command {
             case .shard(.advance(_, _, _, .some)): changes.movedCursor = true
             case .ingested(let range) where range.to != .end: changes.movedCursor = true
+            // Storing the state for each digest would make the comparison of a group quadratic in its shards.
+            case .shard(.verify), .shard(.inspect): break
             default: changes.changedState = true
             }
             if case .ingested(let slice) = command, var part = before {

@@ -490,6 +490,7 @@ final class WritePipeline {
     func respondAlone() {
         guard requests.hasAlone else { return }
         let now = context.now
+        raft.keepLease(at: now)
         guard !raft.isFailed, raft.core.holdsLease(at: now) else { return }
         var stored = raft.core.stored
         stored.index = min(stored.index, raft.core.lastEntryBeforeReads ?? stored.index)

@@ -130,11 +130,10 @@ final class SnapshotCopy {
                 disk.scheduler.charge(.repair, bytes: 0)
                 sources.didFail(source, after: now - began, now: now)
             }
-            // A restarted leader may have applied less than was copied, and needs a majority to apply the rest again.
-            let isAhead = kind == .behind && plan.pulled.newestView.index > allowed.floor
-            let isStuck = kind == .cannotContinue || isAhead && !allowed.hasMajority
-            if isStuck, source == allowed.sources.last,
-                sources.leaderCannotContinue(copiedBytes: plan.pulled.bytes, now: now)
+            if source == allowed.sources.last,
+                sources.mustRestart(
+                    after: kind, isAhead: plan.pulled.newestView.index > allowed.floor,
+                    hasMajority: allowed.hasMajority, copiedBytes: plan.pulled.bytes, now: now)
             {
                 return end(
                     .failed(
@@ -164,8 +163,7 @@ final class SnapshotCopy {
             let (bytes, isScan) = (pulled.byteCount, response.kind == .scan)
             context.metrics.snapshotBytesReceived.increment(by: UInt64(bytes))
             scheduler.charge(
-                .repair, bytes: isScan ? bytes : 0,
-                records: pulled.blocks.reduce(0) { $0 + $1.count }, peer: pulled.load)
+                .repair, bytes: isScan ? bytes : 0, peer: pulled.sourceLimit)
             let sliceBytes =
                 isScan
                 ? SliceSize.bytes(

@@ -132,11 +132,11 @@ final class SnapshotLeader {
         let now = context.now
         let replicating = replica.core.progress.compactMap { follower -> SnapshotLease.Follower? in
             guard follower.state == .replicate, follower.member.replica != target,
-                let heard = follower.acknowledgedAt
+                let silence = follower.silence(at: now)
             else {
                 return nil
             }
-            return .init(member: follower.member, match: follower.match, silence: now - heard)
+            return .init(member: follower.member, match: follower.match, silence: silence)
         }
         lease.renew(
             replicating, in: replica.core.membership, logStart: replica.core.logStart,

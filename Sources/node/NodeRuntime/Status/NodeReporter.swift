@@ -24,6 +24,8 @@ final class NodeReporter {
     private let status: NodeStatus
     private let lostDisks: [LostDisk]
     private var usage: UsageReporter
+    /// As of the last heartbeat that reported all replicas.
+    private var datedAhead: [DatedAhead] = []
     private var context: NodeContext { services.context }
     private var disks: [Disk] { services.intake.disks }
 
@@ -39,38 +41,43 @@ final class NodeReporter {
         (self.lostDisks, self.usage, self.incarnation) = (lostDisks, usage, incarnation)
     }
 
-    /// Builds a heartbeat for one controller. `loadNumber` is the number of the last load report sent to it, and is
-    /// updated. `isFirst` means that the controller has had no heartbeat from this node yet.
-    func heartbeat(
-        sequence: UInt64, shards: [ShardReport], loadNumber: inout UInt64, isFirst: Bool
-    ) -> NodeHeartbeat {
-        let hasLoad = exchange(&loadNumber, with: loadReporter.number) == loadReporter.number
-        return NodeHeartbeat(
-            node: context.cluster.node, incarnation: incarnation, sequence: sequence,
+    /// Builds the next heartbeat for one controller, and records it in `sent`. One that carries the load, which is once
+    /// a second, reports all replicas.
+    func heartbeat(_ sent: inout SentHeartbeats, _ scope: HeartbeatScope, shards: [ShardReport])
+        -> NodeHeartbeat
+    {
+        let (now, previous) = (context.now, sent)
+        sent = SentHeartbeats(
+            sequence: previous.sequence + 1, loadNumber: loadReporter.number, time: now)
+        let hasLoad = previous.loadNumber == loadReporter.number
+        let known = scope == .awake && hasLoad ? previous.time ?? .origin : .origin
+        let listed = services.replicas.awake(since: known)
+        if known == .origin { datedAhead = findDatedAhead() }
+        var heartbeat = NodeHeartbeat(
+            node: context.cluster.node, incarnation: incarnation, sequence: sent.sequence,
             mapRevision: context.cluster.map.revision,
             loopDelay: context.loop.progress.takeDelayMax(),
             disks: services.diskSupervisor.reports,
-            replicas: services.replicas.elements.map { replica in
+            replicas: listed.map { replica in
                 var report = replica.report()
                 if !replica.isRaftGroup {
-                    report.ranges = quorum.antiEntropy.reports(of: replica.id, all: isFirst)
+                    report.ranges = quorum.antiEntropy.reports(
+                        of: replica.id, all: previous.time == nil)
                 }
                 return report
             }, shards: shards, load: hasLoad ? nil : loadReporter.latest,
-            copies: services.replicas.elements.flatMap {
-                $0.importer.reports(services.archiveReads)
-            }
+            copies: listed.flatMap { $0.importer.reports(services.archiveReads) }
                 + quorum.restores.reports,
             digests: services.maintenance.digests.reports(),
             marked: context.cluster.formatVersions.marked,
-            silentFollowers: services.replicas.elements.flatMap {
-                $0.raft.silentFollowers(now: context.now)
-            },
+            silentFollowers: listed.flatMap { $0.raft.silentFollowers(now: now) },
             datedAhead: datedAhead, backup: services.backup.capture?.report)
+        heartbeat.omitsSleeping = listed.count < services.replicas.elements.count
+        return heartbeat
     }
 
-    /// The groups led here whose sequencer time is further in the future than clocks may differ, the furthest first.
-    private var datedAhead: [DatedAhead] {
+    /// Returns the groups led here whose sequencer time is further in the future than clocks may differ, the furthest first.
+    private func findDatedAhead() -> [DatedAhead] {
         let present = Instant(nanoseconds: context.versionTime)
         let ahead = services.replicas.elements.filter(\.isLeader).compactMap {
             replica -> DatedAhead? in

@@ -74,7 +74,7 @@ extension GroupReplica {
     var status: NodeStatus.ReplicaStatus {
         NodeStatus.ReplicaStatus(
             group: group, replica: id,
-            role: isFailed ? "failed" : isRaftGroup ? "\(core.role)" : "owner",
+            role: isFailed ? "failed" : isRaftGroup ? roleName : "owner",
             leader: core.leader, term: core.term, last: core.lastPosition.index,
             commit: core.commit, applied: store.state.applied.index, disk: disk.index,
             shards: store.state.shards.count, writesWaiting: writes.requests.writeCount,
@@ -82,6 +82,17 @@ extension GroupReplica {
             retainedBytes: core.retainedBytes, snapshotsSending: snapshots.sendingCount,
             isReceivingSnapshot: snapshots.isReceiving, service: service,
             voters: core.membership.voters)
+    }
+
+    /// Reflection would take longer than the rest of the status.
+    private var roleName: String {
+        switch core.role {
+        case .follower: "follower"
+        case .preCandidate: "preCandidate"
+        case .candidate: "candidate"
+        case .leader: "leader"
+        case .learner: "learner"
+        }
     }
 
     private var service: NodeStatus.Service {

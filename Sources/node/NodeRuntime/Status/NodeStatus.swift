@@ -241,6 +241,7 @@ final class NodeStatus: Sendable {
         }
         registerRecovery(in: registry)
         registerTraffic(in: registry)
+        registerCPU(in: registry)
         registerLoad(in: registry)
         registerDisks(in: registry)
     }
@@ -265,6 +266,36 @@ final class NodeStatus: Sendable {
                 return Double((end - recovery.began).count) / 1e9
             }
         }
+    }
+
+    private func registerCPU(in registry: MetricsRegistry) {
+        func share(
+            _ name: String, _ help: String, _ permille: @escaping @Sendable (NodeVitals) -> UInt32
+        ) {
+            registry.gauge(name, help) { [self] in
+                Double(permille(read().load.vitals ?? NodeVitals())) / 1_000
+            }
+        }
+        share(
+            "kvnode_cpu_limit_cores",
+            "CPU that requests may use: one core, or the CPU quota if that is less."
+        ) { $0.cpuLimit }
+        share(
+            "kvnode_cpu_demand_ratio",
+            "CPU that the node asked for in the last second, as a fraction of what it can get."
+        ) { $0.demand }
+        share(
+            "kvnode_cpu_waiting_ratio",
+            "Fraction of the last second in which the event loop waited for a processor."
+        ) { $0.waiting }
+        share(
+            "kvnode_cpu_throttled_ratio",
+            "Fraction of the last second's quota periods in which the CPU quota ran out."
+        ) { $0.throttled }
+        share(
+            "kvnode_cpu_stalled_ratio",
+            "Fraction of the last second in which the whole process was due to run but did not."
+        ) { $0.stalled }
     }
 
     private func registerTraffic(in registry: MetricsRegistry) {

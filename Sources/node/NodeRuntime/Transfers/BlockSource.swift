@@ -28,8 +28,8 @@ protocol BlockSource: Sendable {
 struct Pulled: Sendable {
     var blocks: [RecordBlock]
     var summary: Bytes
-    /// The load of the disk on the node that served the pull.
-    var load: PeerLoad
+    /// The `copy.rate` of the node that served the pull.
+    var sourceLimit: PeerLimit
 
     /// The bytes of keys and values.
     var byteCount: Int { blocks.reduce(0) { $0 + $1.byteCount } }

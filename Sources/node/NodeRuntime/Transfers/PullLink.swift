@@ -9,12 +9,12 @@ import WireProtocol
 struct UnverifiedResponse: Sendable {
     var blocks: [Bytes] = []
     var summary: Bytes = []
-    var load = PeerLoad()
+    var sourceLimit = PeerLimit()
 
     func verified() throws(DatabaseError) -> Pulled {
         var opened: [RecordBlock] = []
         for block in blocks { opened.append(try RecordBlock(sealed: block)) }
-        return Pulled(blocks: opened, summary: summary, load: load)
+        return Pulled(blocks: opened, summary: summary, sourceLimit: sourceLimit)
     }
 }
 
@@ -115,9 +115,9 @@ extension PullLink: RPCConnectionDelegate {
         switch try PullPart(from: &reader) {
         case .block(let block): pulls[token]?.response.blocks.append(block)
         case .summary(let piece): pulls[token]?.response.summary += piece
-        case .end(let load, let error):
+        case .end(let limit, let error):
             guard var pull = pulls.removeValue(forKey: token) else { return }
-            pull.response.load = load
+            pull.response.sourceLimit = limit
             pull.completion(error.map { .failure($0) } ?? .success(pull.response))
         }
     }

@@ -53,7 +53,7 @@ enum PullPart {
     case block(Bytes)
     /// The next piece of the source's description of the response, which `BlockSource.read` returns.
     case summary(Bytes)
-    case end(PeerLoad, DatabaseError?)
+    case end(PeerLimit, DatabaseError?)
 
     private enum Tag: UInt8 { case block, summary, end }
 
@@ -65,9 +65,9 @@ enum PullPart {
         case .summary(let bytes):
             writer.write(Tag.summary.rawValue)
             writer.write(bytes)
-        case .end(let load, let error):
+        case .end(let limit, let error):
             writer.write(Tag.end.rawValue)
-            load.encode(into: &writer)
+            limit.encode(into: &writer)
             writer.write(error)
         }
     }
@@ -76,7 +76,7 @@ enum PullPart {
         switch try reader.readEnum() as Tag {
         case .block: self = .block(try reader.readBytes())
         case .summary: self = .summary(try reader.readBytes())
-        case .end: self = .end(try PeerLoad(from: &reader), try reader.readError())
+        case .end: self = .end(try PeerLimit(from: &reader), try reader.readError())
         }
     }
 }

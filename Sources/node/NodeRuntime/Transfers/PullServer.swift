@@ -3,6 +3,7 @@ import KVBase
 import NodeCore
 import RPC
 import StorageAPI
+import Threads
 import WireProtocol
 
 /// Answers the pulls of bulk transfers, and keeps no state between pulls. The event loop opens the engine view and
@@ -54,13 +55,13 @@ final class PullServer {
         // The last frames also go through the mailbox, so that they follow the blocks.
         func finish(_ result: Result<Pulled, DatabaseError>) {
             switch result {
-            case .failure(let error): send(.end(PeerLoad(), error))
+            case .failure(let error): send(.end(PeerLimit(), error))
             case .success(let pulled):
                 let size = RecordBlock.bytesTarget
                 for start in stride(from: 0, to: pulled.summary.count, by: size) {
                     send(.summary(Bytes(pulled.summary[start...].prefix(size))))
                 }
-                send(.end(pulled.load, nil))
+                send(.end(pulled.sourceLimit, nil))
             }
             _ = frames.post((number, nil))
         }
@@ -125,7 +126,7 @@ final class PullServer {
                 disk.scheduler.didServe(bytes: bytes)
                 // A compaction would compete with the copy, and rewrite records that may be about to leave.
                 if bytes > RecordBlock.bytesTarget { disk.expectSlices(in: replica.store.engine) }
-                pulled.load = disk.scheduler.load
+                pulled.sourceLimit = disk.scheduler.limit
                 completion(.success(pulled))
             }
         }
@@ -137,9 +138,12 @@ final class PullServer {
         var blocks: [RecordBlock] = []
         let writer = BlockWriter(bytesMax: bytesMax) { block in
             if let stream { stream(block) } else { blocks.append(block) }
+            WorkerThread.pacer?.pace(at: .step)
         }
         let summary = try source.read(into: writer)
         writer.flush()
-        return (Pulled(blocks: blocks, summary: summary, load: PeerLoad()), writer.byteCount)
+        return (
+            Pulled(blocks: blocks, summary: summary, sourceLimit: PeerLimit()), writer.byteCount
+        )
     }
 }

@@ -9,9 +9,9 @@ struct TransferThreads {
     let reader: WorkerThread
     let writer: WorkerThread
 
-    init(disk: Int) throws(DatabaseError) {
-        reader = try WorkerThread(name: "disk\(disk)-pull", isBackground: true)
-        writer = try WorkerThread(name: "disk\(disk)-ingest", isBackground: true)
+    init(disk: Int, budget: WorkerBudget) throws(DatabaseError) {
+        reader = try budget.makeThread(name: "disk\(disk)-pull")
+        writer = try budget.makeThread(name: "disk\(disk)-ingest")
     }
 
     func close() {

@@ -18,8 +18,21 @@ enum AvailabilityChecker {
             {
                 continue
             }
+            if code == "UNAVAILABLE",
+                faults.worst(from: exchange.start, to: exchange.end) >= .failover,
+                pipeline[..<index].contains(where: { holdsUp($0, exchange) })
+            {
+                continue
+            }
             throw ClientViolation(.service, "failure without a fault: \(exchange.text)")
         }
+    }
+
+    /// A put that keeps conflicts is sent to one owner only. If that owner hangs, so do the commands behind the put.
+    private static func holdsUp(_ earlier: Exchange, _ later: Exchange) -> Bool {
+        earlier.isUnknown && earlier.command.level == .needsEveryReplica
+            && !earlier.command.words.contains("ACKS") && later.start < earlier.end
+            && earlier.command.keys.contains(where: later.command.keys.contains)
     }
 
     /// A command that a node refused is not retried after a later write to its key.

@@ -2,13 +2,14 @@
 
 import KVBase
 import QuorumCore
+import ReplicationCore
 import ShardCore
 import SimulatedHosts
 
 @testable import ControllerCore
 @testable import NodeRuntime
 
-/// Each property describes the first unmet condition, or is nil.
+/// Each optional property describes the first unmet condition, or is nil.
 struct Convergence {
     private static let noController = "no controller is active"
 
@@ -38,6 +39,16 @@ struct Convergence {
                 + "\(record.isPaused ? ", paused" : ""): \(status.note) \(record.outcome)"
         }
         return core.groups.elements.lazy.compactMap(replicationProblem).first
+    }
+
+    /// How much longer than usual settling may take. A lost hint store of a sloppy table stays in its group for five
+    /// minutes, in case its disk returns, and a drain of its node waits for that.
+    var graceForLostHints: Nanoseconds {
+        guard let core = cluster.core else { return .zero }
+        let isLost = core.groups.elements.contains { group in
+            isSloppy(group, core) && group.stored.others.contains { core.records.isLost(extra: $0) }
+        }
+        return isLost ? .seconds(300) : .zero
     }
 
     /// Drained nodes return to service, and obsolete copies are deleted.
@@ -88,11 +99,13 @@ struct Convergence {
         guard let placement = group.stored.others.first(where: { $0.node == node.id }),
             placement.replica != core.operations.working(on: id)?.record.new.replica
         else { return false }
-        return node.hasQuorumReplica(of: id)
-            || core.owners.of(id).contains { status in
-                core.shards[status.shard].flatMap { core.tables[$0.table]?.quorum?.isSloppy }
-                    == true
-            }
+        return node.hasQuorumReplica(of: id) || isSloppy(group, core)
+    }
+
+    private func isSloppy(_ group: GroupStatus, _ core: Controller) -> Bool {
+        core.owners.of(group.record.id).contains { status in
+            core.shards[status.shard].flatMap { core.tables[$0.table]?.quorum?.isSloppy } == true
+        }
     }
 
     private func hosts(of group: GroupStatus) -> [SimulatedNode] {
@@ -110,6 +123,10 @@ struct Convergence {
             let replica = cluster.node(placement.node)?.server?.replicas[id]
             guard let replica, replica.id == placement.replica, !replica.isFailed else {
                 return "replica \(placement.replica) of group \(id) is missing or has failed"
+            }
+            // It abstains from elections, so the loss of another replica would be a second fault.
+            if group.record.placements.count > 2, replica.core.isRolledBack {
+                return "replica \(placement.replica) of group \(id) is still rolled back"
             }
         }
         return nil

@@ -26,6 +26,9 @@ extension NodeLimits {
         limits.programSlice.cpuTime = .microseconds(10 << random.below(6))
         limits.backupPageBytesMax = 2 << 10
         limits.backupChangedBytesMin = 1 << 10
+        // Clients keep most groups busy, so only a short pause lets them sleep. Nodes may differ, since the longest
+        // pause is below the election timeout. Runs with the default limits cover a longer one.
+        limits.tuning.sleepInterval = .milliseconds(5 << random.below(9))
         return limits
     }
 }

@@ -16,12 +16,14 @@ public struct ReplicaSummary: CustomStringConvertible {
     public let commit: LogIndex
     public let membership: Membership
     public let state: GroupState
+    public let isAsleep: Bool
     private let role: Replica.Role
     private let failure: DatabaseError?
 
     init(_ replica: GroupReplica) {
         (group, id, node) = (replica.group, replica.id, replica.context.cluster.node)
         (term, commit, role) = (replica.core.term, replica.core.commit, replica.core.role)
+        isAsleep = replica.core.isAsleep
         (membership, state, failure) = (
             replica.core.membership, replica.store.state, replica.raft.failure
         )

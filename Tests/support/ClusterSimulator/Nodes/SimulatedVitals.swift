@@ -14,6 +14,8 @@ final class SimulatedVitals: VitalsSource {
 
     let threadClock: @Sendable () -> Nanoseconds = { .zero }
     let processTime = Nanoseconds.zero
+    let loopWait = Nanoseconds.zero
+    let cpuQuota: UInt64? = nil
 
     init(_ process: SimulatedProcess) { self.process = process }
 

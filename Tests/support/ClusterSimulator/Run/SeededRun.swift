@@ -250,6 +250,7 @@ public final class SeededRun {
         recorder.record("phase: settling")
         let convergence = Convergence(cluster)
         try waitForService {
+            try faultyMachine?.records.resolveIfUndecidable()
             operators.resumeAll()
             faultyMachine?.records.releaseOutvoted(operators)
             guard operators.isIdle else {
@@ -267,11 +268,12 @@ public final class SeededRun {
     }
 
     /// Under light load, until every client has been served and `problem` is nil.
-    private func waitForService(and problem: () -> String?) throws {
+    private func waitForService(and problem: () throws -> String?) throws {
         workload.pace = .slow
         workload.resetProgress()
-        try cluster.waitUntilResolved(timeout: SimulatedCluster.settleTimeout) {
-            problem() ?? workload.unservedClient.map { "client \($0) is not served" }
+        let timeout = SimulatedCluster.settleTimeout + Convergence(cluster).graceForLostHints
+        try cluster.waitUntilResolved(timeout: timeout) {
+            try problem() ?? workload.unservedClient.map { "client \($0) is not served" }
         }
     }
 

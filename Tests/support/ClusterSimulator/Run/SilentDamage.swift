@@ -17,6 +17,7 @@ final class SilentDamage {
     private let old: [Bytes: Bytes]
     private let right: [Bytes: Bytes]
     private var wasInjected = false
+    private var isDropped = false
 
     init(_ cluster: SimulatedCluster) throws {
         try cluster.redis("KV.CREATE", Self.name)
@@ -79,6 +80,8 @@ final class SilentDamage {
     func expectRepair(_ operators: Operators) throws {
         try cluster.waitUntilResolved(timeout: SimulatedCluster.settleTimeout, every: .seconds(5)) {
             guard cluster.core != nil else { return "no controller is active" }
+            try resolveIfUndecidable()
+            guard !isDropped else { return nil }
             for shard in shards {
                 let expected = right.filter { shard.range.contains($0.key) }
                 let wrong = hosts(of: shard).filter { $0.records(of: shard) != expected }
@@ -87,15 +90,59 @@ final class SilentDamage {
                     cluster.recorder.count("damage.spread")
                     continue
                 }
-                if operators.isIdle, Convergence(cluster).unfinishedWork == nil {
+                let work = Convergence(cluster).unfinishedWork
+                if operators.isIdle, work == nil {
                     cluster.recorder.count("damage.verifications")
                     operators.send(API.VerifyTables(table: Self.name))
                 }
-                return "shard \(shard.id) has wrong records on \(wrong.map(\.name))"
+                return "shard \(shard.id) has wrong records on \(wrong.map(\.name)); "
+                    + "\(work ?? "no operation runs"); \(cluster.core?.divergedReplicas ?? [])"
             }
             return nil
         }
-        try cluster.redis("KV.DROP", Self.name)
+        try drop()
+    }
+
+    /// Acts for the operator if the cluster has stopped for damage that it cannot attribute, because the other replicas
+    /// are copies. The right records must still exist. A disputed table is dropped. One with a stopped move cannot be,
+    /// so its replicas get the right records.
+    func resolveIfUndecidable() throws {
+        guard !isDropped, let core = cluster.core else { return }
+        let disputed = core.divergedReplicas.compactMap(\.disputedShard)
+        let stopped = core.storedOperations.map(\.record).filter {
+            $0.isPaused && !$0.isFinished && $0.step == .verifying && !$0.outcome.isEmpty
+        }.compactMap { $0.work?.moving }
+        for shard in shards
+        where (disputed + stopped).contains(shard.id) && mayHaveSpread(to: shard) {
+            let expected = right.filter { shard.range.contains($0.key) }
+            // A move leaves the records in its source group.
+            let copies = core.groups.elements.flatMap { group in
+                var copy = shard
+                copy.group = group.record.id
+                return hosts(of: copy).map {
+                    (node: $0, shard: copy, records: $0.records(of: copy))
+                }
+            }
+            guard copies.contains(where: { $0.records == expected }) else {
+                try cluster.fail(.service, "no replica has the right records of shard \(shard.id)")
+            }
+            cluster.recorder.count("damage.undecidable")
+            guard stopped.contains(shard.id) else { return try drop() }
+            for copy in copies {
+                for (key, value) in expected where copy.records?[key].map({ $0 != value }) == true {
+                    copy.node.overwrite(key, of: copy.shard, with: value)
+                }
+            }
+        }
+    }
+
+    private func drop() throws {
+        guard !isDropped else { return }
+        try cluster.waitUntilResolved {
+            let reply = try cluster.redis("KV.DROP", Self.name)
+            return shards.isEmpty || !reply.isError ? nil : "table \(Self.name) cannot be dropped"
+        }
+        isDropped = true
     }
 
     /// Releases a replica that was kept for its damage. Any other kept replica fails the run.

@@ -14,12 +14,9 @@ struct RedundancyLedger: Equatable {
         var copy: Double
         /// While its replacement was being copied, or a suitable node was free.
         var repairable = 0.0
-        /// The part of `repairable` in which it waited for the copy of another replica of the same node.
-        var queued = 0.0
 
         var allowed: Double { wait + 2 * copy }
-        var ratio: Double { (repairable - queued) / allowed }
-        var ratioWithQueue: Double { repairable / allowed }
+        var ratio: Double { repairable / allowed }
     }
 
     // The defaults. They are not read from the controller, so that a control with other settings keeps the target.
@@ -34,11 +31,20 @@ struct RedundancyLedger: Equatable {
     private(set) var longestSeconds = 0
     /// The gap that used most of its allowance.
     private(set) var worst: Gap?
-    private(set) var worstRatioWithQueue = 0.0
+    /// Summed over the dead nodes and disks: the time until their last replica was replaced, and the time in which
+    /// one disk would copy their data.
+    private(set) var rebuildSeconds = 0.0
+    private(set) var oneDiskSeconds = 0.0
     /// Whether a repair is due within about `lag.after`. Its start must be timed to the second.
     private(set) var isAwaitingRepair = false
     /// For look-up only.
     private var open: [ReplicaID: Gap] = [:]
+
+    mutating func recordIncident(_ incident: Incident, on node: Int, _ groups: [GroupState]) {
+        guard incident.kind.isPermanent else { return }
+        let held = groups.filter { $0.isHeld(by: node) }.reduce(0) { $0 + $1.bytes }
+        oneDiskSeconds += held / Double(Testbed.copyRate)
+    }
 
     /// `receivers`: for each group that is filling a new replica, the node of that replica.
     mutating func record(
@@ -52,6 +58,10 @@ struct RedundancyLedger: Equatable {
         clusterSeconds += seconds
         groupSeconds += seconds * lacking.count
         let busy = Set(receivers.values)
+        let dead = Set(lacking.flatMap(\.voters).map(\.node)).filter {
+            nodes[$0].fault?.isPermanent == true
+        }
+        rebuildSeconds += Double(seconds * dead.count)
         for group in lacking {
             for voter in group.voters where !voter.isCurrent {
                 var gap =
@@ -66,18 +76,16 @@ struct RedundancyLedger: Equatable {
                     Self.hasFreeNode(for: voter, of: group, nodes, busy: busy)
                 {
                     gap.repairable += Double(seconds)
-                    if lacking.contains(where: {
+                    let isQueued = lacking.contains {
                         receivers[$0.id] != nil && $0.isHeld(by: voter.node)
-                    }) {
-                        gap.queued += Double(seconds)
-                    } else if gap.wait == Self.lagAfter, gap.repairable - gap.queued < 2 * gap.wait
-                    {
+                    }
+                    // The end of a copy ends a step anyway.
+                    if !isQueued, gap.wait == Self.lagAfter, gap.repairable < 2 * gap.wait {
                         isAwaitingRepair = true
                     }
                 }
                 open[voter.replica] = gap
                 longestSeconds = max(longestSeconds, second + seconds - gap.start)
-                worstRatioWithQueue = max(worstRatioWithQueue, gap.ratioWithQueue)
                 if gap.ratio > worst?.ratio ?? 0 { worst = gap }
             }
         }

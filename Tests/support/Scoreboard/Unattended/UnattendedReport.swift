@@ -96,9 +96,14 @@ public struct UnattendedReport: Equatable, CustomStringConvertible {
             .filter { !$0.isEmpty }.joined(separator: " ")
         }
         let worstGap = redundancy.worst.map {
-            "group \($0.group) on node-\($0.node) at \($0.start) s: \(Int($0.repairable - $0.queued)) s of "
-                + "\(Int($0.allowed)) s; worst ratio with queueing \(decimal(redundancy.worstRatioWithQueue))"
+            "group \($0.group) on node-\($0.node) at \($0.start) s: \(Int($0.repairable)) s of "
+                + "\(Int($0.allowed)) s"
         }
+        let (rebuild, oneDisk) = (redundancy.rebuildSeconds, redundancy.oneDiskSeconds)
+        let deaths =
+            oneDisk > 0
+            ? "repaired in \(Self.hours(Int(rebuild))), \(decimal(rebuild / oneDisk)) of one disk's time"
+            : "none"
         let errors = [
             "\(Int(clients.errors)) of \(Int(clients.requests)) requests: \(Int(clients.unavailable)) unavailable",
             "\(Int(clients.timedOut)) timed out", "\(Int(clients.refused)) refused",
@@ -119,7 +124,7 @@ public struct UnattendedReport: Equatable, CustomStringConvertible {
                 "\(groups) groups, \(shards) shards, disks \(Int(fill * 100)) % full, \(steps) steps"
             ),
             ("client errors", Self.list(errors)), ("under-replicated", Self.list(lacking)),
-            ("slowest repair", worstGap ?? "none"),
+            ("slowest repair", worstGap ?? "none"), ("dead nodes", deaths),
             ("bytes moved", "\(Self.size(copies.moved)): \(Self.list(causes))"),
             ("minimum", minimum),
             ("during reboots", "copies of \(Self.size(copies.begunDuringReboots)) began"),

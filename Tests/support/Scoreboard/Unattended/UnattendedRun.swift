@@ -100,8 +100,9 @@ public struct UnattendedRun {
         if faults.nextChange <= bed.second {
             pace.recordDisturbance(at: bed.second)
             for (incident, node) in try faults.apply() {
-                report.copies.recordIncident(
-                    incident, on: node, GroupState.all(in: bed, intensity: 1))
+                let groups = GroupState.all(in: bed, intensity: 1)
+                report.copies.recordIncident(incident, on: node, groups)
+                report.redundancy.recordIncident(incident, on: node, groups)
             }
             bed.measure()
         }

@@ -57,6 +57,10 @@ extension TestCluster {
         try counter("kvnode_lane_reads_total", of: name)
     }
 
+    func peerMessages(of name: String) throws -> Int {
+        try counter("kvnode_peer_messages_total", of: name)
+    }
+
     func logBytes(of name: String) throws -> Int {
         // This metric is updated once a second.
         try run(for: .seconds(1))

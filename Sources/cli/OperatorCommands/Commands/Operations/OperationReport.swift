@@ -47,7 +47,7 @@ enum OperationReport {
             if let records = entry.recordsDone { line += ", \(Quantity.grouped(records)) records" }
             if let lag = entry.lag { line += ", \(Quantity.count(lag)) entries behind" }
             if entry.throttled == true, !entry.paused {
-                line += ", throttled to protect request latency"
+                line += ", throttled for clients or a repair"
             }
             lines.append(line)
         }

@@ -1,7 +1,6 @@
-// `kvctl table colocate`, `release` and `set`.
+// `kvctl table colocate` and `release`.
 
-/// The commands that keep tables in one group for transactions, release them again, and set the scope in which a
-/// table's transactions are atomic.
+/// The commands that keep tables in one group for transactions, and release them again.
 enum ColocationCommands {
     static let commands: [Command] = [
         Command(
@@ -28,31 +27,7 @@ enum ColocationCommands {
                     API.ReleaseTables(names: invocation.positionals),
                     "released: the rules may split and move the shards again")
             }),
-        Command(
-            path: ["table", "set"], summary: "change an option of a table",
-            details: """
-                With --transactions shard, a MULTI block without WATCH is atomic only within each
-                shard, so the table can be split. This suits clients that wrap every pipeline in
-                MULTI, as redis-py does. With block, the default, the whole block is atomic.
-                """,
-            positionals: [Positional(name: "TABLE", kind: .table)],
-            flags: [
-                .option(
-                    "transactions", "SCOPE", choices: ["block", "shard"],
-                    "what a MULTI block is atomic in")
-            ],
-            examples: ["table set stocks --transactions shard --dir /tmp/rk"], run: setTable),
     ]
-
-    private static func setTable(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        guard let scope = invocation.string("transactions") else {
-            throw invocation.usage("give the option to change: --transactions block or shard")
-        }
-        let name = invocation.positionals[0]
-        return try invocation.change(
-            API.SetTable(name: name, transactions: scope),
-            "transactions on table '\(name)' are atomic per \(scope)")
-    }
 }
 
 extension StatusReport {

@@ -127,9 +127,20 @@ enum TableCommands {
         try invocation.output.show(
             API.DescribeTable(name: invocation.positionals[0]), from: Cluster(invocation)
         ) {
-            StatusReport.tables([$0], $1) + StatusReport.transactions(of: $0) + [""]
+            StatusReport.tables([$0], $1) + mismatch(in: $0) + StatusReport.transactions(of: $0) + [
+                ""
+            ]
                 + StatusReport.shards($0.shards.elements, $1)
         }
+    }
+
+    private static func mismatch(in table: TableView) -> [String] {
+        guard let count = table.mismatchedShards else { return [] }
+        return [
+            "",
+            "shards in groups with another engine or replica count: \(count); unless kvctl ops list "
+                + "shows the change running, repeat kvctl table set",
+        ]
     }
 
     private static func swapTables(_ invocation: Invocation) throws(Failure) -> ExitCode {

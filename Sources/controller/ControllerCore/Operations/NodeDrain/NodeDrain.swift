@@ -5,11 +5,12 @@ import ShardCore
 /// stored step, in which it starts a `ReplicaReplacement` for each group as a *part* (child operation) of itself. It
 /// ends when the node holds nothing. The node receives no replicas until an operator ends the drain.
 struct NodeDrain: OperationMachine {
-    /// The state of one pass over the node's groups, which starts at most one replica replacement per target disk.
+    /// The state of one pass over the node's groups.
     private struct Pass {
         var groups: ArraySlice<GroupID>
         var placer: ReplicaPlacer
-        var busyDisks: [Placement]
+        var copies: DiskCopies
+        var partCount: Int
         let partsMax: Int
         var obstacle = ""
     }
@@ -37,7 +38,8 @@ struct NodeDrain: OperationMachine {
         let isRepairing = cluster.pendingRepairs.contains { $0.node != record.old.node }
         let first = Pass(
             groups: node.groups[...], placer: cluster.placer(now: now),
-            busyDisks: parts.map(\.record.new),
+            copies: DiskCopies(parts.map(\.record), bytes: cluster.bytesToCopy(of:)),
+            partCount: parts.count,
             partsMax: isRepairing ? 1 : cluster.runtime.plannedCopiesMax)
         return [.wait(until: now + cluster.settings.commandTimeout)]
             + startNextPart(first, of: record, in: cluster)
@@ -64,7 +66,7 @@ struct NodeDrain: OperationMachine {
         _ resumed: Pass, of record: OperationRecord, in cluster: some NodeDrainCluster
     ) -> [OperationAction] {
         var pass = resumed
-        while pass.busyDisks.count < pass.partsMax, let group = pass.groups.popFirst() {
+        while pass.partCount < pass.partsMax, let group = pass.groups.popFirst() {
             let plan: Replacement
             do throws(DatabaseError) {
                 plan = try Self.planPart(in: group, of: record, among: pass.placer, cluster)
@@ -72,18 +74,20 @@ struct NodeDrain: OperationMachine {
                 pass.obstacle = error.message
                 continue
             }
-            if pass.busyDisks.contains(where: plan.new.sharesDisk) { break }
+            let bytes = cluster.bytesToCopy(of: group)
+            guard pass.copies.admits(bytes, to: plan.new) else { break }
             if cluster.disksAwaitedByRepairs.contains(where: plan.new.sharesDisk) {
                 pass.obstacle = "a repair needs the target disk of group \(group) first"
                 break
             }
-            pass.busyDisks.append(plan.new)
+            pass.copies.add(bytes, to: plan.new)
+            pass.partCount += 1
             pass.placer.reserve(plan.new, bytes: plan.bytes, isReceiving: true)
             self.pass = pass
             let reason = "part of operation \(record.id)"
             return [.startReplacement(plan, origin: record.origin, reason: reason), .runAgain]
         }
-        return [.note(pass.busyDisks.isEmpty ? pass.obstacle : "")]
+        return [.note(pass.partCount == 0 ? pass.obstacle : "")]
     }
 
     /// Plans the replacement of the drained node's replica of group `id`, or throws why that group has to wait.

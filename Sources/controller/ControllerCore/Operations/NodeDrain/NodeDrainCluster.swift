@@ -13,6 +13,7 @@ protocol NodeDrainCluster: ClusterState {
     /// Returns whether the node stores hints for the owners of a quorum table.
     func hasHintReplica(_ node: NodeID) -> Bool
     func serves(_ group: GroupStatus) -> Bool
+    func bytesToCopy(of id: GroupID) -> UInt64
     func lackOfService(_ group: GroupStatus) -> String
     func checkMajority(of group: GroupStatus) throws(DatabaseError)
 

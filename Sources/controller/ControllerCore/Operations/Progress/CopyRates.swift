@@ -12,7 +12,7 @@ struct CopyRates: Sendable {
     /// record.
     private static let defaultVerification = CopySpeed(bytesPerSecond: 128 << 20)
     /// The usual duration of a verification, in percent of the duration of its copy. It is about a third at full speed,
-    /// and half when both are throttled for client latency or by `copy.rate`.
+    /// and half when both are throttled for clients or by `copy.rate`.
     private static let usualVerificationPercent: UInt64 = 40
 
     /// The speeds of the newest timed shard move, replica snapshot and restore.

@@ -10,7 +10,7 @@ struct CopySpeed: Equatable, Sendable {
     var bytesPerSecond: UInt64
     /// The mean size of a record; nil if records are not counted.
     var recordBytes: UInt64?
-    /// Whether client latency or other background work has slowed the copy recently.
+    /// Whether clients or other background work has slowed the copy recently.
     var isThrottled = false
 
     /// Returns bytes per second, or nil if the sample is too short.

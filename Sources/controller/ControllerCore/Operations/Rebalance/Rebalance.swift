@@ -1,4 +1,5 @@
 import KVBase
+import ShardCore
 
 /// The cluster state that a rebalance reads.
 protocol RebalanceCluster: ClusterState {
@@ -24,8 +25,9 @@ protocol RebalanceCluster: ClusterState {
 /// none is left. Each step is a child operation, a *part*. The stored parts are the whole state: the rebalance
 /// alternates between waiting for the last part and `startNextPart`.
 ///
-/// It terminates because a replica moves only to a node that remains emptier than the node it leaves, no leader or
-/// shard moves twice, and the steps for load are limited in number.
+/// It terminates because a replica moves only to a node that remains emptier than the node it leaves, a split for bytes
+/// leaves a smaller part behind, and no leader moves twice. Only the first `stepsMax` steps balance load or move a shard
+/// again.
 struct Rebalance: OperationMachine {
     static let stepsMax = 100
     /// How long to wait for load statistics after a step. Leaders report about once a second, and their counts cover
@@ -34,6 +36,9 @@ struct Rebalance: OperationMachine {
     /// The wait after a step that moved a busy group's leader or replica, because a new leader needs this long to
     /// measure its load in full.
     private static let countingTime = Nanoseconds.seconds(12)
+
+    /// The longest wait for the size scan of a split or moved shard, which finds the keys for its next split.
+    private static let sizingTime = Nanoseconds.seconds(60)
 
     static func start(_ plan: RebalancePlan) -> NewOperation {
         var record = OperationRecord(kind: .rebalance, step: .moving)
@@ -90,9 +95,15 @@ struct Rebalance: OperationMachine {
         }
         if let obstacle = cluster.obstacleToRebalance() { return [.note(obstacle)] }
         guard isSettled else { return [.note("waiting for new load statistics")] }
+        let unevenData = cluster.forecastRebalance(limits, now: now).unevenData
+        if unevenData != nil, now - operation.progressedAt < Self.sizingTime,
+            Self.hasUnmeasuredShard(after: parts, in: cluster)
+        {
+            return [.note("waiting for the sizes of the changed shards")]
+        }
         let outcome =
             "\(Self.steps(doneOf: parts)), no further improvement is possible; \(record.outcome); "
-            + "now: \(cluster.balance.summary)"
+            + "now: \(cluster.balance.summary)" + (unevenData.map { "; \($0)" } ?? "")
         return [.end(record, as: .done, outcome)]
     }
 
@@ -109,11 +120,30 @@ struct Rebalance: OperationMachine {
         for part in parts {
             if part.kind == .transfer { limits.leaders.append(part.group) }
             if let work = part.work { limits.shards.append(work.moving) }
-            guard part.step != .done else { continue }
-            if let work = part.work { limits.shards.append(work.shard) }
+            guard part.step != .done else {
+                if let work = part.work, parts.count < stepsMax {
+                    limits.adjustable.append(work.moving)
+                }
+                continue
+            }
+            if let work = part.work {
+                limits.shards.append(work.shard)
+                limits.adjustable.removeAll(where: work.names)
+            }
             if part.kind == .replaceReplica { limits.groups.append(part.group) }
         }
         return limits
+    }
+
+    private static func hasUnmeasuredShard(
+        after parts: [OperationRecord], in cluster: some RebalanceCluster
+    ) -> Bool {
+        parts.contains { part in
+            guard let work = part.work else { return false }
+            return [work.shard, work.moving].compactMap { cluster.shards[$0] }.contains {
+                cluster.shards.count(of: $0) == nil
+            }
+        }
     }
 
     private static func steps(doneOf parts: [OperationRecord]) -> String {

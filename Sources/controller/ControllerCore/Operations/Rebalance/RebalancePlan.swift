@@ -1,5 +1,6 @@
 // What a rebalance would do, for its dry run and its progress.
 
+import BalanceCore
 import KVBase
 import ShardCore
 
@@ -55,6 +56,8 @@ public struct RebalancePlan: Sendable {
     public var after: ClusterBalance
     /// The bytes that the steps copy.
     public var bytes: UInt64
+    /// Names a node that stays far from its share of the data after the steps, and says why. Nil if there is none.
+    var unevenData: String?
 }
 
 /// The replicas, leaders and shards that the search for the next step must not move.
@@ -64,8 +67,18 @@ struct RebalanceLimits {
     /// The groups whose leaders must not move.
     var leaders: [GroupID] = []
     var shards: [ShardID] = []
+    /// Those of `shards` that may move again to even out the nodes' bytes. Split keys are coarse, so a node that
+    /// received too much has to pass some on.
+    var adjustable: [ShardID] = []
     /// Shards that moved after this time stay where they are. In milliseconds since 1970.
     var since: UInt64
+
+    func allows(_ shard: ShardID, for goal: GoalName, in cluster: any ClusterView) -> Bool {
+        guard goal == .nodeBytes, adjustable.contains(shard) else {
+            return allows(shard, in: cluster)
+        }
+        return cluster.operations.working(on: shard) == nil
+    }
 
     func allows(_ shard: ShardID, in cluster: any ClusterView) -> Bool {
         !shards.contains(shard) && cluster.operations.working(on: shard) == nil

@@ -9,7 +9,7 @@ public struct RebalancePlanner {
     /// The balancing goals in the order in which a rebalance pursues them. Replica counts come first, because a node
     /// can lead only the groups that it holds.
     private static let requestedGoals: [GoalName] = [
-        .replicaCount, .cost, .groupBytes, .leaderCount,
+        .replicaCount, .cost, .nodeBytes, .groupBytes, .leaderCount,
     ]
 
     // MARK: Planning
@@ -32,11 +32,13 @@ public struct RebalancePlanner {
                 .refused,
                 "nothing to rebalance: \(plan.before.summary); rebalancing acts when a node "
                     + "holds two more replicas than another of its weight or leads two more "
-                    + "groups, when it can relieve a busy node, or when moving a shard narrows a "
+                    + "groups, when it can relieve a busy node or bring one closer to its share of "
+                    + "the data, or when moving a shard narrows a "
                     + "gap of more than \(quantity(cluster.runtime[.splitBytes] / 2)) between comparable "
                     + "groups"
                     + (cluster.mode(of: .hotShard) == .off
-                        ? "; split.hot is off, so no shard is split and no group is formed" : ""))
+                        ? "; split.hot is off, so no shard is split and no group is formed" : "")
+                    + (plan.unevenData.map { "; \($0)" } ?? ""))
         }
         return plan
     }
@@ -67,13 +69,27 @@ public struct RebalancePlanner {
             plan.bytes += trial.simulate(step)
             switch step {
             case .replica: break
-            case .shard(let move, _): limits.shards.append(move.work.moving)
+            case .shard(let move, _):
+                limits.shards.append(move.work.moving)
+                limits.adjustable.append(move.work.moving)
             case .leader(let group, _, _, _): limits.leaders.append(group)
             }
             return true
         }
         while let step = trial.spreadStep(limits), add(step) {}
         for goal in Self.requestedGoals {
+            if goal == .nodeBytes {
+                // Each step needs a new planner, because it may use a group that the previous one formed.
+                func takeTurn() -> GoalTurn {
+                    GoalTurn(goal, of: trial.requestedPlanner(limits), trial.requestedInput(limits))
+                }
+                var turn = takeTurn()
+                while let step = turn.step?.planned, add(step) { turn = takeTurn() }
+                plan.unevenData =
+                    turn.refusal?.text
+                    ?? turn.impasses.first.map { "\($0.problem), but \($0.obstacle)" }
+                continue
+            }
             var planner = trial.requestedPlanner(limits)
             guard goal == .cost else {
                 while let (wanted, step) = GoalTurn(goal, of: planner, trial.requestedInput(limits))

@@ -48,8 +48,8 @@ struct CopyComparison: Sendable {
     private var attempts = SortedRecords<ShardID, Attempt>()
     /// The voters whose digests are no longer waited for.
     private var silent: Set<ReplicaID> = []
-    /// Whether some shard was skipped, or lacked a second witness.
-    private var isUnconfirmed = false
+    /// The tables of the moving shards that were skipped, or all if the voters failed to confirm a shard.
+    private var unconfirmed = UnconfirmedTables.none
     private(set) var outcome = Outcome.running
 
     var isRunning: Bool { queue != nil && outcome == .running }
@@ -76,8 +76,8 @@ struct CopyComparison: Sendable {
         actions += sendRequests(to: leader.node, cluster, now)
         guard attempts.isEmpty else { return actions + [.note(note(record, cluster))] }
         outcome = .agrees
-        if isUnconfirmed {
-            actions.append(.verdict(.unconfirmed(record.new.replica), record.group))
+        if unconfirmed != .none {
+            actions.append(.verdict(.unconfirmed(record.new.replica, unconfirmed), record.group))
         }
         return actions + [.note("")]
     }
@@ -144,7 +144,7 @@ struct CopyComparison: Sendable {
             other.record.work?.moving == shard.id, other.latestStep != .splitting,
             other.latestStep != .merging
         else { return true }
-        isUnconfirmed = true
+        unconfirmed.insert(shard.table)
         return false
     }
 
@@ -184,7 +184,7 @@ struct CopyComparison: Sendable {
     ) -> [OperationAction] {
         let id = attempt.shard.id
         let forget = OperationAction.forgetCommands(about: .shard(id))
-        if attempt.refusals >= Self.refusalsMax { isUnconfirmed = true }
+        if attempt.refusals >= Self.refusalsMax { unconfirmed = .all }
         guard attempt.refusals < Self.refusalsMax, isComparable(attempt.shard, cluster) else {
             attempts.remove(id)
             return [forget]
@@ -204,7 +204,8 @@ struct CopyComparison: Sendable {
         let votes = digests.filter {
             $0.index == copy.index && group.placementIndex(replica: $0.replica) != nil
         }
-        let tally = DigestTally(votes, of: group.record.placements.count, cluster.verdicts)
+        let tally = DigestTally(
+            votes, on: attempt.shard, of: group.record.placements.count, cluster.verdicts)
         let missing = voters.filter { voter in !votes.contains { $0.replica == voter } }
         if case .reading(let deadline) = attempt.step, now >= deadline,
             attempt.timeouts + 1 >= Self.timeoutsMax
@@ -223,7 +224,7 @@ struct CopyComparison: Sendable {
             return [forget, .verdict(.disputed(id, among: replicas), record.group)]
         }
         attempts.remove(id)
-        if tally.witnesses(of: right) < 2 { isUnconfirmed = true }
+        if tally.witnesses(of: right) < 2 { unconfirmed = .all }
         if !copy.hasSameRecords(as: right) {
             outcome = .differs(
                 "the copy of shard \(id) on \(cluster.name(record.new.node)) differs from its group"

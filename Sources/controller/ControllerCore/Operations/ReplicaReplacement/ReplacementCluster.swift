@@ -13,7 +13,6 @@ protocol ReplacementCluster: QuorumGroupState {
 
     /// The groups whose repair is due, each with the node of the lost replica.
     var pendingRepairs: [(group: GroupID, node: NodeID)] { get }
-    var verdicts: ReplicaVerdicts { get }
     func isLagging(_ replica: ReplicaID) -> Bool
     /// Returns whether the replica at this index is active and up to date, on a healthy node and disk.
     func isGood(_ index: Int, in group: GroupStatus) -> Bool

@@ -57,6 +57,11 @@ enum OperationStore {
         for node in change.nodes where !node.isSpare {
             cluster.nodes.update(node.id) { $0.record.isSpare = false }
         }
+        // A change of colocation that is stored next copies the table's record from memory, and would undo this one.
+        for table in change.alteredTables {
+            cluster.tables.applyStored(table)
+            outbox.publish(.table(table))
+        }
         change.write(into: &transaction)
         if change.record.isFinished {
             let old = cluster.operations.removeOldest(

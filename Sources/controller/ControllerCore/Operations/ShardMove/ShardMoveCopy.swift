@@ -34,7 +34,7 @@ enum ShardMoveCopy {
             actions.append(.note("nothing was copied for \(silence.count / 1_000_000_000) s"))
         } else if report.isThrottled {
             actions.append(
-                .note("the copy is throttled: request latency on the nodes involved is too high"))
+                .note("the copy is throttled: clients need the CPU or the disk"))
         } else {
             actions.append(.note(""))
         }

@@ -17,7 +17,7 @@ enum ShardAdmission {
         _ plan: ShardPlan, origin: String, reason: String, isProposal: Bool, parent: OperationID,
         in cluster: some ShardAdmissionCluster
     ) throws(DatabaseError) -> [OperationAction] {
-        try check(plan, in: cluster)
+        try check(plan, parent: parent, in: cluster)
         var ids = cluster.ids
         var change = OperationChange(
             record: OperationRecord(
@@ -38,7 +38,7 @@ enum ShardAdmission {
         ]
     }
 
-    private static func check(_ plan: ShardPlan, in cluster: some ClusterState)
+    private static func check(_ plan: ShardPlan, parent: OperationID, in cluster: some ClusterState)
         throws(DatabaseError)
     {
         for planned in [plan.shard, plan.neighbour].compactMap({ $0 }) {
@@ -51,11 +51,7 @@ enum ShardAdmission {
                         + "\(present.epoch), but the plan is for group \(planned.group) and epoch "
                         + "\(planned.epoch)")
             }
-            if let running = cluster.operations.working(on: planned.id)
-                ?? cluster.operations.swapping(planned.table)
-            {
-                throw cluster.isWorkedOn("shard \(planned.id)", running)
-            }
+            try cluster.checkFree(planned, parent: parent)
         }
         guard cluster.tables.isActive(plan.work.table) else {
             throw .outdatedPlan("table \(plan.table.name) is being dropped")
@@ -104,9 +100,8 @@ enum ShardAdmission {
         _ record: OperationRecord, _ work: ShardWork, in cluster: some ShardAdmissionCluster,
         now: Instant
     ) throws(DatabaseError) -> [OperationAction] {
-        for shard in [work.shard, work.neighbour] {
-            guard let running = cluster.operations.working(on: shard) else { continue }
-            throw cluster.isWorkedOn("shard \(shard)", running)
+        for shard in [work.shard, work.neighbour].compactMap({ cluster.shards[$0] }) {
+            try cluster.checkFree(shard)
         }
         var (change, ids) = (OperationChange(record: record, usesIDs: true), cluster.ids)
         change.record.step = .forming
@@ -162,7 +157,8 @@ extension ClusterRecords: ShardAdmissionCluster {
             target, for: table, from: work.source, bytes: work.bytes, operations: 0, now: now)
         return (
             choice,
-            shardPlanner.storable(HandoverPolicy(self, from: work.source).method(for: choice))
+            shardPlanner.storable(
+                HandoverPolicy(self, from: work.source, for: table).method(for: choice))
         )
     }
 

@@ -1,24 +1,16 @@
 import KVBase
 import ShardCore
 
-/// What comparisons of digests have shown about replicas (docs/internals/repair.md). The unconfirmed copies are
-/// stored. After a failover, `VerificationRule` restores the rest from the stored verifications.
+/// What comparisons of digests have shown about replicas (docs/internals/repair.md). The unconfirmed copies and
+/// the disputes are stored. After a failover, `VerificationRule` restores the rest from the stored verifications.
 struct ReplicaVerdicts: Sendable {
     enum Verdict: Hashable, Sendable {
         /// A majority has the same records of the shard, and these replicas have others. The list may be empty.
         case decided(ShardID, outvoted: [ReplicaID])
         /// These replicas have different records of the shard, and form no majority.
         case disputed(ShardID, among: [ReplicaID])
-        /// The replica is a copy that was not compared with a replica other than its source.
-        case unconfirmed(ReplicaID)
-    }
-
-    struct Dispute: Sendable {
-        let group: GroupID
-        let shard: ShardID
-        let replicas: [ReplicaID]
-        /// The first operation that began after the dispute was reported.
-        let knownFrom: OperationID
+        /// The replica is a copy whose records of these tables were not compared with a replica other than its source.
+        case unconfirmed(ReplicaID, UnconfirmedTables)
     }
 
     struct Mark: Sendable {
@@ -30,15 +22,18 @@ struct ReplicaVerdicts: Sendable {
     }
 
     private(set) var outvoted = SortedRecords<ReplicaID, Mark>()
-    private(set) var disputes = SortedRecords<ShardID, Dispute>()
+    private(set) var disputes = SortedRecords<ShardID, ShardDispute>()
     /// The copies whose agreement with another replica proves nothing, because that one may be their source.
-    private var unconfirmed = SortedRecords<ReplicaID, Mark>()
-    /// The replicas that the metadata lists as unconfirmed.
-    private var stored: Set<ReplicaID> = []
+    private var unconfirmed = SortedRecords<ReplicaID, (mark: Mark, tables: UnconfirmedTables)>()
+    /// The unconfirmed copies and the disputes as the metadata lists them.
+    private var storedCopies: [ReplicaID: UnconfirmedTables] = [:]
+    private var storedDisputes: [ShardID: ShardDispute] = [:]
 
     func isOutvoted(_ replica: ReplicaID) -> Bool { outvoted[replica] != nil }
 
-    func isUnconfirmed(_ replica: ReplicaID) -> Bool { unconfirmed[replica] != nil }
+    func isUnconfirmed(_ replica: ReplicaID, for table: TableID) -> Bool {
+        unconfirmed[replica]?.tables.contains(table) == true
+    }
 
     /// Whether an operator asked to replace exactly this replica after it was reported as disputed, which decides the
     /// dispute against it.
@@ -63,36 +58,55 @@ struct ReplicaVerdicts: Sendable {
         case .disputed(let shard, let replicas):
             let first = disputes[shard]?.knownFrom ?? next
             disputes.set(
-                Dispute(group: group, shard: shard, replicas: replicas, knownFrom: first),
+                ShardDispute(group: group, shard: shard, replicas: replicas, knownFrom: first),
                 for: shard)
-        case .unconfirmed(let replica): unconfirmed.set(mark(replica), for: replica)
+        case .unconfirmed(let replica, let tables):
+            unconfirmed.set((mark(replica), tables), for: replica)
         }
     }
 
-    /// Adds the unconfirmed copies that an earlier controller has stored.
+    /// Adds the unconfirmed copies and the disputes that an earlier controller has stored.
     mutating func restore(_ durable: DurableState, now: Instant) {
-        for (replica, group) in durable.copies {
-            add(
-                .unconfirmed(replica), in: group, next: OperationID(durable.nextOperation), now: now
-            )
-            stored.insert(replica)
+        let next = OperationID(durable.nextOperation)
+        for (replica, group, tables) in durable.copies {
+            add(.unconfirmed(replica, tables), in: group, next: next, now: now)
+            storedCopies[replica] = tables
+        }
+        for dispute in durable.disputes {
+            disputes.set(dispute, for: dispute.shard)
+            storedDisputes[dispute.shard] = dispute
         }
     }
 
-    /// Returns the changes that make the metadata list the present unconfirmed copies.
+    /// Returns the changes that make the metadata list the present unconfirmed copies and disputes.
     mutating func takeChanges() -> [MetadataChange] {
-        let gone = stored.filter { unconfirmed[$0] == nil }.sorted()
-        stored.subtract(gone)
-        var transaction = MetadataTransaction(changes: gone.map { .delete(key: StoreKey.copy($0)) })
-        for mark in unconfirmed.elements where stored.insert(mark.replica).inserted {
-            transaction.put(StoreKey.copy(mark.replica)) { $0.write(mark.group) }
+        var gone: [Bytes] = []
+        for replica in storedCopies.keys.sorted() where unconfirmed[replica] == nil {
+            storedCopies[replica] = nil
+            gone.append(StoreKey.copy(replica))
+        }
+        for shard in storedDisputes.keys.sorted() where disputes[shard] == nil {
+            storedDisputes[shard] = nil
+            gone.append(StoreKey.dispute(shard))
+        }
+        var transaction = MetadataTransaction(changes: gone.map { .delete(key: $0) })
+        for dispute in disputes.elements
+        where storedDisputes.updateValue(dispute, forKey: dispute.shard) != dispute {
+            transaction.put(StoreKey.dispute(dispute.shard)) { dispute.encode(into: &$0) }
+        }
+        for (mark, tables) in unconfirmed.elements
+        where storedCopies.updateValue(tables, forKey: mark.replica) != tables {
+            transaction.put(StoreKey.copy(mark.replica)) {
+                $0.write(mark.group)
+                tables.encode(into: &$0)
+            }
         }
         return transaction.changes
     }
 
     /// Confirms the copies that existed when `verification` began, which found all replicas of all tables equal.
     mutating func confirmCopies(before verification: OperationID) {
-        for mark in Array(unconfirmed.elements) where mark.knownFrom <= verification {
+        for mark in unconfirmed.elements.map(\.mark) where mark.knownFrom <= verification {
             unconfirmed.remove(mark.replica)
         }
     }
@@ -103,7 +117,7 @@ struct ReplicaVerdicts: Sendable {
             groups[group]?.placement(of: replica) != nil
                 || operations.working(on: group)?.record.new.replica == replica
         }
-        for mark in Array(outvoted.elements) + Array(unconfirmed.elements)
+        for mark in Array(outvoted.elements) + unconfirmed.elements.map(\.mark)
         where !isMember(mark.replica, of: mark.group) {
             outvoted.remove(mark.replica)
             unconfirmed.remove(mark.replica)

@@ -309,8 +309,9 @@ struct TableVerification: OperationMachine {
         let compared = current.liveReplicas.compactMap { replica in
             digests.first { $0.replica == replica.id }.map { (node: replica.nodeName, digest: $0) }
         }
-        let majority = DigestTally(compared.map(\.digest), of: current.replicaCount, verdicts)
-            .majority
+        let majority = DigestTally(
+            compared.map(\.digest), on: current.shard, of: current.replicaCount, verdicts
+        ).majority
         guard compared.count > current.replicaCount / 2,
             let common = majority ?? compared.first?.digest, let collections = common.collections
         else { return nil }

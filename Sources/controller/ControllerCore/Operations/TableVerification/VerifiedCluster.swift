@@ -32,7 +32,7 @@ extension ClusterRecords: VerifiedCluster {
             digests: (shards.digests[id] ?? []).filter {
                 $0.group == shard.group && $0.epoch == shard.epoch
             },
-            // Pages are read twice, and a busy node reads at a quarter of `scrub.rate`.
+            // Pages are read twice, and a node that copies reads at a quarter of `scrub.rate`.
             competitor: competitor(for: shard), patience: digestPatience(for: shard) * 4,
             isOfDatabase: table.database != nil)
     }

@@ -25,8 +25,9 @@ extension BalanceInput: GoalSource {
         let isRested =
             goal == .groupRate
             ? holds.withFullCooldowns.onMove(of: id) == nil
-            : requested?.allows(id, in: cluster) ?? holds.isRested(id)
+            : requested?.allows(id, for: goal, in: cluster) ?? holds.isRested(id)
         return isRested && cluster.keyspace.allowsMove(of: shard)
+            && cluster.operations.altering(shard.table) == nil
     }
 
     func sizedShards(in group: GroupID) -> [LoadedShard] {
@@ -38,6 +39,16 @@ extension BalanceInput: GoalSource {
                     bytes: Int(clamping: $0.bytes))
             }
         }
+    }
+
+    func sizeCuts(of id: ShardID) -> [KeyProfile.Cut] {
+        guard let shard = cluster.shards[id], let table = cluster.tables[shard.table],
+            table.state == .active, cluster.keyspace.allowsSplit(of: shard),
+            let size = cluster.shards.reports[id],
+            // The parts of a smaller shard would be merged again.
+            requested != nil || size.bytes / 2 > cluster.runtime[.mergeBytes]
+        else { return [] }
+        return ShardCuts(shard: shard, table: table).bySize(size, cluster.loads.shards[id])
     }
 
     func takesRelief(_ id: GroupID) -> Bool {

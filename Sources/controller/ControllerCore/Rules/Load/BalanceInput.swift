@@ -30,6 +30,10 @@ struct BalanceInput {
     /// For how long nodes and leaders must have been stable before a copy.
     var quiet: Nanoseconds { requested == nil ? cluster.runtime.time(.rebalanceQuiet) : .zero }
 
+    private var yieldsToRepair: Bool {
+        requested == nil && cluster.mode(of: .repair) == .auto && cluster.rules.repair.hasWork
+    }
+
     private var policy: BalancePolicy {
         let runtime = cluster.runtime
         var policy = BalancePolicy(
@@ -47,6 +51,9 @@ struct BalanceInput {
             policy.reliefSustain = runtime.time(.splitSustain)
         }
         policy.splitBytes = Int(clamping: runtime[.splitBytes])
+        policy.isRequested = requested != nil
+        policy.maySplitForBytes =
+            cluster.mode(of: requested == nil ? .largeShard : .hotShard) != .off
         let open = cluster.operations.open
         policy.isRebalancing = requested != nil || open.contains { $0.record.kind == .rebalance }
         policy.hasPausedStep = open.contains { $0.record.isPaused && $0.record.rule != nil }
@@ -54,6 +61,8 @@ struct BalanceInput {
         let first = runtime.time(.rebalanceQuiet) + runtime.time(.rebalanceSustain)
         policy.rebalanceSustain =
             cluster.now - cluster.activeSince < first ? first : runtime.time(.rebalanceSustain)
+        // A repair is about to shift the load again, so only a busy node is worth a copy meanwhile.
+        if yieldsToRepair { policy.rebalanceSustain = Nanoseconds(.max) }
         policy.shardSlots = max(0, Int(runtime[.movesMax]) - cluster.operations.onShards.count)
         // Half of the slots stay free for repair.
         let copying = open.count { !$0.isProposed && $0.record.kind.bringsReplica }
@@ -103,6 +112,7 @@ struct BalanceInput {
                 && (largestCopy != nil || status.disks.isEmpty)
             node.freeSpace = largestCopy ?? .max
             node.cpu = status.vitals.map { Int($0.utilization) }
+            node.demand = status.vitals.map { Int($0.demand) }
             if let vitals = status.vitals { node.cpuLimit = Int(vitals.cpuLimit) }
             let isCounted = status.isLive && status.hasReported && !status.isHeld && !status.isSlow
             node.replicaWeight = isCounted ? Int(status.weight) : nil
@@ -129,8 +139,7 @@ struct BalanceInput {
         let quiet = quiet
         // A disk receives one large replica at a time, so a replica that moves for load could delay a repair. Holding back
         // only the awaited disks is not enough, because a repair's target is unknown until it is its turn.
-        let yieldsToRepair =
-            requested == nil && cluster.mode(of: .repair) == .auto && cluster.rules.repair.hasWork
+        let yieldsToRepair = yieldsToRepair
         var kinds: [GroupKind] = []
         // For look-up only.
         var diskSets: [[Placement]: Int] = [:]

@@ -58,7 +58,7 @@ extension ClusterView {
                 planned.grounds = "this separates the \(part) from other requests"
             }
         }
-        guard step.goal == .cost || step.goal == .space else {
+        guard [.cost, .space, .nodeBytes].contains(step.goal) else {
             return .shard(planned, reason: reason)
         }
         if let objection = keyspace.objection(to: planned.work) {
@@ -66,6 +66,8 @@ extension ClusterView {
         }
         if step.goal == .space {
             planned.grounds = "the target's disks have room"
+        } else if step.goal == .nodeBytes {
+            planned.grounds = "the target's nodes hold less data"
         } else {
             planned.grounds =
                 planned.moves

@@ -6,8 +6,8 @@ import KVBase
 struct GoalSchedule: Sendable {
     private static let copyInterval = Nanoseconds.seconds(10)
     private static let spaceInterval = Nanoseconds.seconds(5)
-    /// The time between searches for a shard move that evens out group sizes. It is long because each search scans all
-    /// shards.
+    /// The time between searches for a shard move that evens out the bytes of nodes or groups. It is long because each
+    /// search scans all shards, and because it limits how fast such moves copy.
     private static let bytesInterval = Nanoseconds.seconds(600)
 
     // Both for look-up only.
@@ -51,11 +51,11 @@ struct GoalSchedule: Sendable {
         case .cost: return true
         case .groupRate:
             return cluster.mode(of: .hotShard) != .off && cluster.hasFreeSlot(.hotShard)
-        case .replicaCount, .groupBytes:
+        case .replicaCount, .nodeBytes, .groupBytes:
             dueAt[goal] = now + Self.copyInterval
             let isFree =
                 cluster.isFreeToRebalance
-                && (goal != .groupBytes || cluster.hasFreeSlot(.rebalance))
+                && (goal == .replicaCount || cluster.hasFreeSlot(.rebalance))
             if !isFree { blockedSince[goal] = nil }
             return isFree
         case .leaderCount:
@@ -69,11 +69,15 @@ struct GoalSchedule: Sendable {
 
     /// Records whether the search for the goal's next step was blocked. Returns true if the goal has been blocked for
     /// at least `rebalance.quiet`, so that the operator should be told; a shorter wait is normal. Always returns false
-    /// for `.leaderCount`.
+    /// for `.leaderCount`, and for `.nodeBytes`, which may never be met and harms nothing then.
     mutating func finishTurn(_ goal: GoalName, isBlocked: Bool, in cluster: any ClusterView) -> Bool
     {
         if goal == .leaderCount {
             areLeadersEven = !isBlocked
+            return false
+        }
+        if goal == .nodeBytes {
+            dueAt[goal] = cluster.now + Self.bytesInterval
             return false
         }
         if goal == .groupBytes, !isBlocked { dueAt[goal] = cluster.now + Self.bytesInterval }

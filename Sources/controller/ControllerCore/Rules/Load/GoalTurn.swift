@@ -11,7 +11,7 @@ struct GoalTurn {
 
     private(set) var step: (wanted: GoalStep, planned: RebalanceStep)?
     private(set) var impasses: [Impasse] = []
-    /// The shard whose move to even out group sizes was refused, with the reason, or nil if no such move was refused.
+    /// The shard whose move to even out bytes was refused, with the reason, or nil if no such move was refused.
     private(set) var refusal: (shard: ShardID, text: String)?
 
     init(_ goal: GoalName, of planner: Planner, _ input: BalanceInput) {
@@ -34,7 +34,9 @@ struct GoalTurn {
             step = (wanted, planned)
             return .stop
         } catch {
-            guard wanted.goal == .groupBytes, case .moveShard(let shard, _) = wanted.action else {
+            guard wanted.goal == .groupBytes || wanted.goal == .nodeBytes,
+                let shard = wanted.action.shard
+            else {
                 return movesReplicas ? .skip : .blocked(error.message)
             }
             // Each plan walks over all shards, so no other is tried.

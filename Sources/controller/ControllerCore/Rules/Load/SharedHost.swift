@@ -4,7 +4,8 @@ import ShardCore
 
 /// Stops load balancing from splitting or moving write-heavy shards when all nodes run on one host, where using another
 /// group shrinks write batches and adds no CPUs. The exception is a node that is limited by its request thread, which a
-/// move does help. The host's CPU utilization is not used, because it includes other programs.
+/// move does help. Neither the host's CPU utilization nor the time that a node waits for a processor counts, because
+/// they include other programs, and a move frees no processor.
 struct SharedHost: Sendable {
     /// How long write-heavy shards may still move after a node's CPU was last saturated, so that further steps can
     /// follow the step that relieves the node.

@@ -46,6 +46,9 @@ struct StepHolds {
         case (.space, _) where !step.isUrgent:
             return (cluster.obstacle(in: group) ?? cluster.rules.repair.pauseReason).map(
                 StepResponse.blocked)
+        case (.nodeBytes, _):
+            return (obstacle(toFormingGroupFor: step) ?? cluster.rules.repair.pauseReason).map(
+                StepResponse.blocked)
         case (.groupBytes, _):
             return step.isUrgent ? nil : cluster.rules.repair.pauseReason.map(StepResponse.blocked)
         default: return nil
@@ -63,6 +66,17 @@ struct StepHolds {
         let slots = cluster.runtime.plannedCopiesMax
         return Repair.slotsUsed(by: cluster.runningReplacements)
             < (cluster.rules.repair.hasWork ? slots / 2 : max(1, slots - 1))
+    }
+
+    /// Returns why the step's new group must wait, or nil if it may be formed or the step needs none.
+    private func obstacle(toFormingGroupFor step: GoalStep) -> String? {
+        guard case .newOn(let members) = step.target else { return nil }
+        if input.requested == nil, SpareReturn.proposal(in: cluster) != nil {
+            return "an empty node is about to become a spare"
+        }
+        return members.compactMap { cluster.nodes[$0] }.compactMap {
+            cluster.obstacle(on: $0) ?? cluster.unrest(on: $0, within: input.quiet)
+        }.first
     }
 
     private func obstacle(toMoving group: GroupStatus, from: NodeID, to: NodeStatus) -> String? {

@@ -20,6 +20,7 @@ extension AdminVerb {
             AdminVerb(API.ColocateTables.self) { $0.tables.colocateTables },
             AdminVerb(API.ReleaseTables.self) { $0.tables.releaseTables },
             AdminVerb(API.SetTable.self) { $0.tables.setTable },
+            AdminVerb(API.AlterTables.self) { $0.operations.startPlanned },
             AdminVerb(API.DropTable.self) { $0.tables.dropTable },
             AdminVerb(API.Replace.self) { $0.operations.startPlanned },
             AdminVerb(API.AddReplica.self) { $0.operations.startPlanned },
