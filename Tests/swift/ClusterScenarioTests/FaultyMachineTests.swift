@@ -98,6 +98,21 @@ extension TestCluster {
         #expect(try cluster.insist("GET k", in: 3) == "v")
     }
 
+    // MARK: Slow disks
+
+    @Test func aNodeThatWasEmptiedWhileItsDiskWasSlowRecovers() throws {
+        let cluster = try TestCluster(
+            nodes: 4, spares: 0, groups: 1,
+            controllerSettings: ["gray.detection": "auto", "ill.after": "3s"])
+        try cluster.redis("KV.CREATE", "t")
+        let node = try cluster.host(cluster.members().leader)
+        node.slowDisk(for: .seconds(600))
+        try cluster.poll("the replacement of the slow replica") { node.replicas.isEmpty }
+        try #require(!cluster.findings("RK021").isEmpty)
+        node.slowDisk(for: .zero)
+        try cluster.poll("the node's recovery") { try cluster.findings("RK021").isEmpty }
+    }
+
     // MARK: Reverted nodes
 
     /// Only node-1 and node-2 have the last write, and node-2 loses it.

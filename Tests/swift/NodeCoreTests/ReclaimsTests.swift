@@ -60,6 +60,17 @@ import Testing
         #expect(isDue(reclaims, at: round + pause, lacksSpace: false))
     }
 
+    @Test(arguments: [false, true], [false, true])
+    func theLogIsTrimmedIfRoomWasLacking(atDeletion: Bool, atRound: Bool) {
+        var reclaims = Reclaims()
+        reclaims.add(ranges[0], of: .lsm, lacksSpace: atDeletion)
+        _ = reclaims.begin(at: second(0), lacksSpace: atRound)
+        #expect(reclaims.needsLogTrim == (atDeletion || atRound))
+        reclaims.end(at: second(0), failed: [])
+        reclaims.add(ranges[1], of: .lsm)
+        #expect(reclaims.begin(at: second(1), lacksSpace: false) != nil && !reclaims.needsLogTrim)
+    }
+
     @Test func waitingForRoomEarnsNoPause() {
         #expect(isDue(afterRound(of: 30, lackedRoom: true), at: 30, lacksSpace: false))
     }

@@ -9,19 +9,32 @@ import Testing
         #expect(trims.needsCheckpoint && !trims.isAwaited)
         trims.beginCheckpoint()
         trims.request(isAwaited: true)
-        let first = trims.endCheckpoint()
-        #expect(first && trims.needsCheckpoint && trims.isAwaited)
+        trims.endCheckpoint()
+        #expect(trims.isOwed && trims.needsCheckpoint && trims.isAwaited)
+        trims.didFreeSegments()
         trims.beginCheckpoint()
         #expect(!trims.needsCheckpoint && trims.isAwaited)
-        let second = trims.endCheckpoint()
-        #expect(second && !trims.isAwaited)
+        trims.endCheckpoint()
+        #expect(trims.isOwed && !trims.isAwaited)
     }
 
     @Test func aCheckpointWithoutARequestTrimsNothing() {
         var trims = LogTrims()
         trims.beginCheckpoint()
         trims.request(isAwaited: false)
-        let trimsLog = trims.endCheckpoint()
-        #expect(!trimsLog && trims.needsCheckpoint)
+        trims.endCheckpoint()
+        #expect(!trims.isOwed && trims.needsCheckpoint)
+    }
+
+    @Test func aTrimIsOwedUntilItFreesSegments() {
+        var trims = LogTrims()
+        trims.request(isAwaited: false)
+        for _ in 0..<2 {
+            trims.beginCheckpoint()
+            trims.endCheckpoint()
+            #expect(trims.isOwed && !trims.needsCheckpoint)
+        }
+        trims.didFreeSegments()
+        #expect(!trims.isOwed)
     }
 }

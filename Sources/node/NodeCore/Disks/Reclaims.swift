@@ -14,18 +14,20 @@ public struct Reclaims: Sendable {
     private var waiting: Work = [:]
     /// Whether some waiting range has not been part of any round yet.
     private var hasUntried = false
+    /// Whether the disk lacked space when a waiting range was deleted. Discarding the range may have ended that.
+    private var hasLacked = false
     private var round: (work: Work, began: Instant, lacksRoom: Bool, isHandedOver: Bool)?
     private var pauseEnd = Instant.origin
     private var isSaved = true
 
     public init() {}
 
-    public mutating func add(_ range: KeyRange, of engine: EngineKind) {
+    public mutating func add(_ range: KeyRange, of engine: EngineKind, lacksSpace: Bool = false) {
         // The last round found no room. This range may be the very data that it had to rewrite.
         if !hasUntried, !waiting.isEmpty { pauseEnd = .origin }
         // A database can be flushed many times between two rounds.
         if waiting[engine]?.last != range { waiting[engine, default: []].append(range) }
-        hasUntried = true
+        (hasUntried, hasLacked) = (true, hasLacked || lacksSpace)
         isSaved = false
     }
 
@@ -44,10 +46,14 @@ public struct Reclaims: Sendable {
         guard round == nil, !waiting.isEmpty, now >= pauseEnd || (lacksSpace && hasUntried) else {
             return nil
         }
-        round = (waiting, now, lacksSpace, false)
-        (waiting, hasUntried) = ([:], false)
+        round = (waiting, now, lacksSpace || hasLacked, false)
+        (waiting, hasUntried, hasLacked) = ([:], false, false)
         return round?.work
     }
+
+    /// Whether the disk has lacked space for the current round's ranges, so that the log must give up its copies of
+    /// their records too.
+    public var needsLogTrim: Bool { round?.lacksRoom == true }
 
     /// Records that a thread has taken the round, and will finish it even if the node stops.
     public mutating func handOver() { round?.isHandedOver = true }

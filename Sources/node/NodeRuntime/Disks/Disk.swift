@@ -301,12 +301,19 @@ final class Disk {
                     replica, upTo: position.index,
                     releasing: bound.index < position.index ? bound : position)
             }
-            // The new segment needs a little room before the old ones go.
-            if logTrims.endCheckpoint(), !volume.lacks(1 << 20) {
-                submit()
-                log.trim()
-            }
+            logTrims.endCheckpoint()
+            trimLogIfOwed()
         }
+    }
+
+    /// Call it every second.
+    func trimLogIfOwed() {
+        // The new segment needs a little room before the old ones go.
+        guard logTrims.isOwed, !volume.lacks(1 << 20) else { return }
+        submit()
+        let before = log.totalBytes
+        log.trim()
+        if log.totalBytes < before { logTrims.didFreeSegments() }
     }
 
     private func checkpoint(
@@ -345,7 +352,7 @@ final class Disk {
     /// range again, so the engine also discards at once what it can.
     func reclaim(_ range: KeyRange, of kind: EngineKind, isAbandoned: Bool = false) {
         guard failure == nil, let end = range.end else { return }
-        reclaims.add(range, of: kind)
+        reclaims.add(range, of: kind, lacksSpace: lacksSpace)
         guard isAbandoned else { return }
         let engine = engine(kind)
         run(
@@ -379,22 +386,23 @@ final class Disk {
         probes.submit { [volume] in volume.removeReserves() }
     }
 
+    private var lacksSpace: Bool { lackOfSpareSpace != nil || lackOfSpace != nil }
+
     /// Starts a background round that frees the disk space of deleted ranges, if one is due.
     func reclaimIfDue() {
         if let pending = reclaims.takeUnsaved() {
             worker.submit { [path] in ReclaimFile(in: path).save(pending) }
         }
-        let lacksSpace = lackOfSpareSpace != nil || lackOfSpace != nil
         guard let work = reclaims.begin(at: EventLoop.runningNow(), lacksSpace: lacksSpace) else {
             return
         }
         releaseReserves()
         // Not by the reclaimer: a checkpoint may wait for the room of files that it is to drop.
         let affected = engines.filter { work[$0.kind] != nil }.map(\.engine)
-        checkpoint(affected) { [unowned self] in compact(work, lacksSpace: lacksSpace) }
+        checkpoint(affected) { [unowned self] in compact(work) }
     }
 
-    private func compact(_ work: Reclaims.Work, lacksSpace: Bool) {
+    private func compact(_ work: Reclaims.Work) {
         reclaims.handOver()
         let parts = engines.compactMap { kind, engine in
             work[kind].map { (kind: kind, engine: engine, ranges: $0) }
@@ -411,9 +419,8 @@ final class Disk {
             return errors
         } then: { [unowned self] (errors: [EngineKind: DatabaseError]) in
             for error in parts.compactMap({ errors[$0.kind] }) { report(error) }
+            if reclaims.needsLogTrim { logTrims.request(isAwaited: false) }
             reclaims.end(at: EventLoop.runningNow(), failed: Set(errors.keys))
-            // The log holds the deleted records too.
-            if lacksSpace { logTrims.request(isAwaited: false) }
             measure()
         }
     }

@@ -44,10 +44,10 @@ final class DiskProbes {
     var isSlow: Bool { logDelay > Self.slowBound || engineDelay > Self.slowBound }
 
     /// Updates the delays, and starts a probe if one is due. `now` must come from the clock that stops while the machine is
-    /// suspended. `target` returns what to read, or nil if there is nothing.
+    /// suspended. `target` returns what to read.
     func measure(
         _ log: any DiskLog, now: Instant,
-        target: (_ turn: Int) throws(DatabaseError) -> (any EngineSnapshot, KeyRange)?
+        target: (_ turn: Int) throws(DatabaseError) -> (any EngineSnapshot, KeyRange)
     ) throws(DatabaseError) {
         let writeLatency = log.writeLatency
         logDelay = writeLatency.delay(at: now)
@@ -58,7 +58,7 @@ final class DiskProbes {
         guard !read.isUnderWay, now >= readAt + Self.interval else { return }
         readAt = now
         turn += 1
-        guard let (view, range) = try target(turn) else { return }
+        let (view, range) = try target(turn)
         let read = read
         read.begin(at: now)
         worker.submit {

@@ -71,6 +71,7 @@ final class DiskSupervisor {
             disk.measure()
             if !context.isStopping { disk.spills.enforceLimits(on: disk, of: replicas) }
             disk.reclaimIfDue()
+            disk.trimLogIfOwed()
             disk.relieveTree()
             tombstones.resume(on: disk)
             if let warning = disk.log.takeWarning() { context.log.warning(warning) }
@@ -164,9 +165,10 @@ final class DiskSupervisor {
     /// only measure the cache.
     private func probeTarget(
         on disk: Disk, turn: Int
-    ) throws(DatabaseError) -> (any EngineSnapshot, KeyRange)? {
+    ) throws(DatabaseError) -> (any EngineSnapshot, KeyRange) {
         let hosted = replicas.on(disk).filter { !$0.isFailed }
-        guard !hosted.isEmpty else { return nil }
+        // A disk that was emptied because it was slow must be able to recover.
+        guard !hosted.isEmpty else { return (try disk.engine(.lsm).snapshot(), .all) }
         let replica = hosted[turn % hosted.count]
         let store = replica.store
         let shards = store.state.shards.elements

@@ -7,6 +7,9 @@ struct LogTrims {
 
     private var waiting = Requests()
     private var running = Requests()
+    /// Whether a checkpoint has served a request, and no segment has been deleted since. The log may lack room for the
+    /// next segment, or entries may be released only once they are spilled.
+    private(set) var isOwed = false
 
     var needsCheckpoint: Bool { waiting.exist }
 
@@ -19,10 +22,7 @@ struct LogTrims {
 
     mutating func beginCheckpoint() { (running, waiting) = (waiting, Requests()) }
 
-    /// Ends the running checkpoint, and returns whether a trim was requested before it began, so that the log must be
-    /// trimmed now.
-    mutating func endCheckpoint() -> Bool {
-        defer { running = Requests() }
-        return running.exist
-    }
+    mutating func endCheckpoint() { (isOwed, running) = (isOwed || running.exist, Requests()) }
+
+    mutating func didFreeSegments() { isOwed = false }
 }

@@ -34,7 +34,8 @@ final class TestCluster {
         engine: EngineKind? = nil, nodes: Int = 3, spares: Int = 1, routers: Int = 1,
         groups: Int = 2, disks: Int = 1, controllers: Int = 1,
         hasController: Bool = true, hasBackup: Bool = false, hasHandovers: Bool = false,
-        nodeSettings: [String: String] = [:], site: UInt64 = 0
+        nodeSettings: [String: String] = [:], controllerSettings: [String: String] = [:],
+        site: UInt64 = 0
     ) throws {
         let directory = ScratchDirectory()
         var configuration = ClusterConfiguration(
@@ -47,6 +48,7 @@ final class TestCluster {
                 "gray.detection": "off", "traffic.detection": "off",
             ],
             runtimeSettings: hasController ? ["split.hot": "off", "rebalance": "off"] : [:])
+        configuration.controllerSettings.merge(controllerSettings) { $1 }
         if nodes == 1 { configuration.controllerSettings["replicas.default"] = "1" }
         configuration.hasHandovers = hasHandovers
         if hasBackup {
