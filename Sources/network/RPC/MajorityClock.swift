@@ -46,6 +46,12 @@ struct MajorityClock: Sendable {
         var counts: [String: Int] = [:]
         for node in nodes { counts[node.host, default: 0] += 1 }
         voters = nodes.map { ($0.name, Self.hostWeight / counts[$0.host, default: 1]) }
+        // Between two halves, daemons could keep different times forever. Of two hosts, neither may decide alone.
+        if counts.count > 2,
+            let first = voters.indices.min(by: { voters[$0].name < voters[$1].name })
+        {
+            voters[first].weight += 1
+        }
         ownName = own
     }
 

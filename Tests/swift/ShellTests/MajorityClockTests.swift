@@ -35,8 +35,12 @@ private struct Nodes {
         }
     }
 
-    mutating func restart(_ node: Int) {
+    mutating func restart(_ node: Int, isAloneAtFirst: Bool = false) {
         clocks[node] = MajorityClock()
+        if isAloneAtFirst {
+            clocks[node].setVoters([voters[node]], own: "\(node)")
+            clocks[node].update(now: now(node), wallClock: wall(node))
+        }
         clocks[node].setVoters(voters, own: "\(node)")
     }
 
@@ -82,6 +86,29 @@ private struct Nodes {
     @Test func theNodesOfOneHostShareAVote() {
         let nodes = Nodes([60, 60, 60, 0, 0], hosts: ["a", "a", "a", "b", "c"])
         #expect(nodes.errors == [0, 0, 0, 0, 0])
+    }
+
+    /// Nodes that start one by one each establish their own clock first.
+    @Test(arguments: 3...8, 0..<20 as Range<UInt64>)
+    func scatteredClocksGiveOneTime(count: Int, seed: UInt64) {
+        var random = SeededRandom(seed: seed)
+        let offsets = (0..<count).map { _ in Int64(random.below(10)) }
+        var nodes = Nodes(offsets, hosts: (0..<count).map { "host-\($0)" })
+        for node in 0..<count { nodes.restart(node, isAloneAtFirst: true) }
+        nodes.run(30)
+        #expect(Set(nodes.errors).count == 1)
+    }
+
+    @Test(arguments: [2, 4, 6], [86_400, -86_400] as [Int64])
+    func theVoteThatBreaksTiesDecidesNothingAlone(count: Int, offset: Int64) {
+        let right = Array(repeating: Int64(0), count: count)
+        var nodes = Nodes(right, hosts: (0..<count).map { "host-\($0)" })
+        nodes.offsets[0] = offset
+        nodes.run(10)
+        #expect(nodes.errors == right && nodes.clocks.allSatisfy { $0.dispute == nil })
+        nodes.down = Set(max(2, count / 2)..<count)
+        nodes.run(10)
+        #expect(nodes.errors == right && nodes.clocks.allSatisfy { $0.dispute == nil })
     }
 
     @Test func aPausedMachineCatchesUp() {
