@@ -209,12 +209,7 @@ public struct Controller: Sendable {
         for operation in records.operations.open {
             OperationRunner.advance(operation.record.id, &records, &outbox)
         }
-        if records.formatVersion >= .replicaComparisons {
-            let changes = records.rules.verification.verdicts.takeChanges()
-            if !changes.isEmpty {
-                outbox.store(MetadataTransaction(changes: changes), then: .nothing)
-            }
-        }
+        records.storeVerdicts(&outbox)
         UploadScheduler.assignUploads(&records, &outbox)
         DeletionSweeper.sweepRetired(&records, &outbox)
         DeletionSweeper.releaseFormerShards(&records, &outbox)

@@ -243,6 +243,19 @@ private struct Comparison {
         #expect(simulation.store.durable.disputes.isEmpty)
     }
 
+    /// The comparison of a copy outvotes replicas too, and leaves no verification behind.
+    @Test func aReplicaStaysOutvotedThroughAFailoverUntilItIsReplaced() throws {
+        let (simulation, before) = try cluster(damaging: 1)
+        simulation.controller?.records.record(
+            .decided(ShardID(1), outvoted: [before[1].replica]), in: GroupID(1))
+        simulation.run(for: .milliseconds(500))
+        try #require(simulation.store.durable.operations.isEmpty)
+        simulation.crashController()
+        simulation.run(for: .seconds(20))
+        #expect(!Self.placements(simulation).contains(before[1]))
+        #expect(simulation.store.durable.outvoted.isEmpty)
+    }
+
     @Test func balancingLeavesAGroupWithADisputeAlone() throws {
         let simulation = ShardOperationTests.cluster(seed: 3)
         var cluster = try #require(simulation.controller?.records)

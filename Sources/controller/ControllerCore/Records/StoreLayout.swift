@@ -16,6 +16,7 @@
 // operation/ID         an `OperationRecord`
 // retired/ID           a `RetiredReplica`, by replica id
 // copy/ID              of replica ID, while it is an unconfirmed copy: its group id 4, `UnconfirmedTables`
+// outvoted/ID          of replica ID, while a majority of its group has other records: its group id 4
 // dispute/ID           of shard ID: a `ShardDispute`
 // former/ID            a `FormerShard`, by operation id
 // held/ID              a node that is given no replicas; no value
@@ -87,6 +88,7 @@ public enum StoreKey {
     static let stopPrefix = Bytes("stop/".utf8)
     static let zoneWaitPrefix = Bytes("zone-wait/".utf8)
     static let copyPrefix = Bytes("copy/".utf8)
+    static let outvotedPrefix = Bytes("outvoted/".utf8)
     static let disputePrefix = Bytes("dispute/".utf8)
     static let routerPrefix = Bytes("router/".utf8)
 
@@ -101,6 +103,7 @@ public enum StoreKey {
     static func retired(_ id: ReplicaID) -> Bytes { key(retiredPrefix, id.rawValue) }
     public static func former(_ id: OperationID) -> Bytes { key(formerPrefix, id.rawValue) }
     static func copy(_ id: ReplicaID) -> Bytes { key(copyPrefix, id.rawValue) }
+    static func outvoted(_ id: ReplicaID) -> Bytes { key(outvotedPrefix, id.rawValue) }
     static func dispute(_ id: ShardID) -> Bytes { key(disputePrefix, id.rawValue) }
     static func held(_ id: NodeID) -> Bytes { key(heldPrefix, id.rawValue) }
     public static func setting(_ name: String) -> Bytes { settingPrefix + Bytes(name.utf8) }
@@ -298,6 +301,7 @@ public struct DurableState {
     public var retired: [RetiredReplica] = []
     var former: [FormerShard] = []
     var copies: [(replica: ReplicaID, group: GroupID, tables: UnconfirmedTables)] = []
+    var outvoted: [(replica: ReplicaID, group: GroupID)] = []
     var disputes: [ShardDispute] = []
     var held: [NodeID] = []
     public var decisions: [Decision] = []
@@ -460,6 +464,11 @@ public struct DurableState {
                 (try reader.read(), try UnconfirmedTables(from: &reader))
             }
             copies.append((ReplicaID(StoreKey.number(of: key)), group, tables))
+        } else if key.starts(with: StoreKey.outvotedPrefix) {
+            let group = try ByteReader.decode(value) { (reader) throws(DatabaseError) -> GroupID in
+                try reader.read()
+            }
+            outvoted.append((ReplicaID(StoreKey.number(of: key)), group))
         } else if key.starts(with: StoreKey.disputePrefix) {
             disputes.append(try ByteReader.decode(value, ShardDispute.init(from:)))
         } else if key == StoreKey.repairPause {

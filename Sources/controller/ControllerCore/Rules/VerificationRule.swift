@@ -10,23 +10,26 @@ struct VerificationRule: Rule {
     private static let delayMin = Nanoseconds.seconds(3_600)
 
     var verdicts = ReplicaVerdicts()
-    /// When the last verification of all tables ended, in milliseconds since 1970, or 0 if none is known.
-    private var endedAt: UInt64 = 0
-    private var hasReadRecords = false
+    /// When the last verification of all tables ended, in milliseconds since 1970, or 0 if none is known. It is nil
+    /// until the stored operations have been read.
+    private var endedAt: UInt64?
 
     mutating func evaluate(_ cluster: any ClusterView) -> [Proposal] {
-        let isComparing = cluster.formatVersion >= .replicaComparisons
-        if isComparing, !hasReadRecords { readRecords(cluster) }
         verdicts.prune(cluster.groups, cluster.shards, cluster.operations)
-        guard isComparing else { return [] }
+        guard cluster.formatVersion >= .replicaComparisons else { return [] }
+        let last =
+            endedAt
+            ?? cluster.operations.elements.map(\.record).filter(\.postponesVerification)
+            .map(\.endedAt).max() ?? 0
+        endedAt = last
         let transfers = verdicts.outvoted.elements.compactMap { transfer(from: $0, cluster) }
-        guard isDue(cluster) else { return transfers }
+        guard isDue(after: last, cluster) else { return transfers }
         return transfers + [Proposal(action: .verify, reason: "all tables are verified regularly")]
     }
 
     mutating func observe(_ event: RuleEvent, now: Instant) {
         guard case .operationEnded(let record) = event, let result = record.verification,
-            result.tableName == nil, !record.isCancelled || record.isPeriodicVerification
+            record.postponesVerification
         else { return }
         endedAt = record.endedAt
         if !record.isCancelled, result.findings.divergentCount == 0, result.partialShardCount == 0 {
@@ -34,7 +37,7 @@ struct VerificationRule: Rule {
         }
     }
 
-    private func isDue(_ cluster: any ClusterView) -> Bool {
+    private func isDue(after endedAt: UInt64, _ cluster: any ClusterView) -> Bool {
         let period = cluster.runtime.time(.verifyPeriod)
         guard period != .zero, cluster.now - cluster.activeSince >= min(period, Self.delayMin)
         else { return false }
@@ -60,45 +63,15 @@ struct VerificationRule: Rule {
             action: .transferLeader(mark.group, to: group.record.placements[index].node),
             reason: "its records differ from those of the majority")
     }
-
-    /// Restores what the stored verifications have found, except about replicas that were created or compared since.
-    private mutating func readRecords(_ cluster: any ClusterView) {
-        hasReadRecords = true
-        let records = cluster.operations.elements.map(\.record)
-        let next = OperationID(cluster.operations.next)
-        // A stored dispute is newer than any verdict in these records.
-        var seen = Set(verdicts.disputes.elements.map(\.shard))
-        for record in records.reversed() {
-            guard let result = record.verification else { continue }
-            if result.tableName == nil, record.isFinished,
-                !record.isCancelled || record.isPeriodicVerification
-            {
-                endedAt = max(endedAt, record.endedAt)
-            }
-            for found in result.findings.divergences where seen.insert(found.shard).inserted {
-                let replicas = (cluster.groups[found.group]?.record.placements ?? []).filter {
-                    placement in
-                    found.nodes.contains(cluster.name(placement.node))
-                        && !records.contains {
-                            $0.kind.bringsReplica && $0.new.replica == placement.replica
-                                && ($0.id > record.id || $0.endedAt >= record.startedAt)
-                        }
-                }.map(\.replica)
-                guard replicas.count == found.nodes.count else { continue }
-                verdicts.add(
-                    found.hasMajority
-                        ? .decided(found.shard, outvoted: replicas)
-                        : .disputed(found.shard, among: replicas),
-                    in: found.group, next: next, now: cluster.now)
-            }
-            if result.tableName == nil, record.step == .done, result.partialShardCount == 0 {
-                break
-            }
-        }
-    }
 }
 
 extension OperationRecord {
     /// Whether this is the verification that runs in the background, which nothing waits for.
     public var isPeriodicVerification: Bool { origin == VerificationRule.origin }
+
+    /// Whether this is an ended verification of all tables, from which the next period counts.
+    fileprivate var postponesVerification: Bool {
+        guard let verification, verification.tableName == nil else { return false }
+        return isFinished && (!isCancelled || isPeriodicVerification)
+    }
 }

@@ -58,7 +58,10 @@ enum ActionExecutor {
             case .forgetReport(let replica): cluster.groups.forget(newcomer: replica)
             case .rememberLogEnd(let end, let replica):
                 cluster.pendingDeletions.recordLogEnd(end, of: replica)
-            case .verdict(let verdict, let group): cluster.record(verdict, in: group)
+            case .verdict(let verdict, let group):
+                cluster.record(verdict, in: group)
+                // Before the operation's record, after which a successor would not compare the shard again.
+                cluster.storeVerdicts(&outbox)
             case .log(let text, let event, let nodes, let group, let shard):
                 outbox.decide(
                     text, event: event, nodes: nodes, group: group, operation: id, shard: shard,

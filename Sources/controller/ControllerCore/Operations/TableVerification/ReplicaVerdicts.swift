@@ -1,8 +1,7 @@
 import KVBase
 import ShardCore
 
-/// What comparisons of digests have shown about replicas (docs/internals/repair.md). The unconfirmed copies and
-/// the disputes are stored. After a failover, `VerificationRule` restores the rest from the stored verifications.
+/// What comparisons of digests have shown about replicas (docs/internals/repair.md). All of it is stored.
 struct ReplicaVerdicts: Sendable {
     enum Verdict: Hashable, Sendable {
         /// A majority has the same records of the shard, and these replicas have others. The list may be empty.
@@ -25,9 +24,8 @@ struct ReplicaVerdicts: Sendable {
     private(set) var disputes = SortedRecords<ShardID, ShardDispute>()
     /// The copies whose agreement with another replica proves nothing, because that one may be their source.
     private var unconfirmed = SortedRecords<ReplicaID, (mark: Mark, tables: UnconfirmedTables)>()
-    /// The unconfirmed copies and the disputes as the metadata lists them.
-    private var storedCopies: [ReplicaID: UnconfirmedTables] = [:]
-    private var storedDisputes: [ShardID: ShardDispute] = [:]
+    /// `entries` as the metadata has them.
+    private var stored: Set<MetadataChange> = []
 
     func isOutvoted(_ replica: ReplicaID) -> Bool { outvoted[replica] != nil }
 
@@ -65,37 +63,39 @@ struct ReplicaVerdicts: Sendable {
         }
     }
 
-    /// Adds the unconfirmed copies and the disputes that an earlier controller has stored.
+    /// Adds the verdicts that an earlier controller has stored.
     mutating func restore(_ durable: DurableState, now: Instant) {
         let next = OperationID(durable.nextOperation)
+        for (replica, group) in durable.outvoted {
+            let mark = Mark(group: group, replica: replica, since: now, knownFrom: next)
+            outvoted.set(mark, for: replica)
+        }
         for (replica, group, tables) in durable.copies {
             add(.unconfirmed(replica, tables), in: group, next: next, now: now)
-            storedCopies[replica] = tables
         }
-        for dispute in durable.disputes {
-            disputes.set(dispute, for: dispute.shard)
-            storedDisputes[dispute.shard] = dispute
-        }
+        for dispute in durable.disputes { disputes.set(dispute, for: dispute.shard) }
+        stored = Set(entries)
     }
 
-    /// Returns the changes that make the metadata list the present unconfirmed copies and disputes.
+    /// Returns the changes that make the metadata list the present verdicts.
     mutating func takeChanges() -> [MetadataChange] {
-        var gone: [Bytes] = []
-        for replica in storedCopies.keys.sorted() where unconfirmed[replica] == nil {
-            storedCopies[replica] = nil
-            gone.append(StoreKey.copy(replica))
+        let entries = entries
+        defer { stored = Set(entries) }
+        let gone = Set(stored.map(\.key)).subtracting(entries.map(\.key))
+        return gone.sorted { $0.lexicographicallyPrecedes($1) }.map { .delete(key: $0) }
+            + entries.filter { !stored.contains($0) }
+    }
+
+    /// One metadata record for each verdict.
+    private var entries: [MetadataChange] {
+        var transaction = MetadataTransaction(changes: [])
+        for mark in outvoted.elements {
+            transaction.put(StoreKey.outvoted(mark.replica)) { $0.write(mark.group) }
         }
-        for shard in storedDisputes.keys.sorted() where disputes[shard] == nil {
-            storedDisputes[shard] = nil
-            gone.append(StoreKey.dispute(shard))
-        }
-        var transaction = MetadataTransaction(changes: gone.map { .delete(key: $0) })
-        for dispute in disputes.elements
-        where storedDisputes.updateValue(dispute, forKey: dispute.shard) != dispute {
+        for dispute in disputes.elements {
             transaction.put(StoreKey.dispute(dispute.shard)) { dispute.encode(into: &$0) }
         }
-        for (mark, tables) in unconfirmed.elements
-        where storedCopies.updateValue(tables, forKey: mark.replica) != tables {
+        for (mark, tables) in unconfirmed.elements {
             transaction.put(StoreKey.copy(mark.replica)) {
                 $0.write(mark.group)
                 tables.encode(into: &$0)
@@ -145,6 +145,12 @@ extension ClusterRecords {
     mutating func record(_ verdict: ReplicaVerdicts.Verdict, in group: GroupID) {
         let (next, time) = (OperationID(operations.next), now)
         rules.verification.verdicts.add(verdict, in: group, next: next, now: time)
+    }
+
+    mutating func storeVerdicts(_ outbox: inout Outbox) {
+        guard formatVersion >= .replicaComparisons else { return }
+        let changes = rules.verification.verdicts.takeChanges()
+        if !changes.isEmpty { outbox.store(MetadataTransaction(changes: changes), then: .nothing) }
     }
 
     /// One entry for each group with a dispute or an outvoted replica.
