@@ -86,6 +86,17 @@ import Testing
         #expect(try look(ledger, demand()) == Look(range(5, nil), 1, wasAsked: false))
     }
 
+    @Test func anUnreadableReplicaStaysDueAndTakesNoTurns() throws {
+        var demands = demand() + demand()
+        (demands[1].group, demands[1].isReadable) = (GroupID(2), false)
+        let ledger = PageLedger()
+        _ = try look(ledger, demands)
+        for _ in 0..<4 {
+            let next = try ledger.next(demands) { _ in [] }
+            #expect(next.page?.group == group && next.due == [group: 2, GroupID(2): 2])
+        }
+    }
+
     @Test func theBackupIsAskedOnceWhatItHas() throws {
         let ledger = PageLedger()
         #expect(try look(ledger, demand()).wasAsked == false)

@@ -47,7 +47,8 @@ final class PageCopies {
         let demands = uploader.current.report.assignments.compactMap { assignment in
             replicas.replica(backedUpAs: assignment.group).map {
                 PageDemand(
-                    group: assignment.group, shards: $0.store.backedUpShards, gap: assignment.gap)
+                    group: assignment.group, shards: $0.store.backedUpShards, gap: assignment.gap,
+                    isReadable: $0.isReadable)
             }
         }
         run { [uploader] () throws(DatabaseError) in
@@ -80,8 +81,7 @@ final class PageCopies {
 
     private func begin(_ due: DuePage) {
         let shard = due.owned.shard
-        guard let replica = replicas.replica(backedUpAs: due.group), !replica.isFailed,
-            !replica.isInstallingSnapshot, replica.mark != .zero,
+        guard let replica = replicas.replica(backedUpAs: due.group), replica.isReadable,
             replica.store.firstIncompleteCommit == nil,
             replica.store.backedUpShards[shard.id] == due.owned
         else { return rest(.seconds(1)) }
@@ -181,4 +181,8 @@ final class PageCopies {
         current = nil
         thread.close()
     }
+}
+
+extension HostedReplica {
+    fileprivate var isReadable: Bool { !isFailed && !isInstallingSnapshot && mark != .zero }
 }

@@ -13,6 +13,8 @@ struct PageDemand: Sendable {
     /// The log index up to which the backup has lost the group's changes (`UploadReport.gap`), so that older pages
     /// cannot be rolled forward.
     var gap: LogIndex
+    /// False while the replica has no records to read. Its shards then stay due, but get no turn.
+    var isReadable = true
 
     fileprivate var owned: some Sequence<OwnedShard> {
         shards.elements.lazy.filter { $0.phase == .owned }
@@ -176,9 +178,9 @@ final class PageLedger: Sendable {
                     changedBytesMin: state.changedBytesMin)
                 guard let range = due else { continue }
                 counts[demand.group, default: 0] += 1
-                guard state.strangers[UnknownShard(owned, of: demand.group)] != false else {
-                    continue
-                }
+                guard demand.isReadable,
+                    state.strangers[UnknownShard(owned, of: demand.group)] != false
+                else { continue }
                 let page = DuePage(group: demand.group, owned: owned, range: range)
                 first = first ?? page
                 if next == nil, (demand.group, owned.shard.id) > state.last { next = page }
