@@ -90,6 +90,17 @@ import Testing
         #expect(fates(settled, [(3, 2), (1, 0)]) == ["unknown", "unknown"], "too many routers")
     }
 
+    @Test func eachOutcomeIsKeptForOneToTwoIntervals() {
+        var settled = SettledWrites(isWhole: false)
+        let outcome = SettledWrites.Outcome(
+            error: nil, found: true, sequencer: .zero, previous: nil)
+        for serial in 1...3 as ClosedRange<UInt32> {
+            settled.record(outcome, of: number(serial))
+            settled.age(at: Instant.origin + SettledWrites.ageInterval * UInt64(serial))
+            #expect(fates(settled, [(serial - 1, 0), (serial, 0)]) == ["unknown", "found: true"])
+        }
+    }
+
     /// Old writes are forgotten, and then nobody claims to know what was before them.
     @Test func memoryIsBounded() {
         var settled = SettledWrites(isWhole: true)

@@ -61,6 +61,12 @@ public struct SettledWrites: Sendable {
         var serial: UInt32
     }
 
+    private struct Outcomes {
+        var byName: [Name: Outcome] = [:]
+        /// The bytes of their responses and previous values.
+        var bytes = 0
+    }
+
     /// The most writes in each of `older` and `recent`: about one second's worth under full load.
     private static let countMax = 32_768
     /// The number of latest writes that are remembered however old they are.
@@ -80,11 +86,9 @@ public struct SettledWrites: Sendable {
     private var lastForgotten: [UInt64: UInt32] = [:]
     /// Whether `older` and `recent` list every write of the routers that have no entry in `lastForgotten`.
     private var isWhole: Bool
-    private var outcomes: [Name: Outcome] = [:]
-    private var outcomeBytes = 0
+    /// The outcomes from before and after `agedAt`.
+    private var outcomes = (older: Outcomes(), recent: Outcomes())
     private var agedAt = Instant.origin
-    /// Whether `outcomes` was already non-empty when `age` last took effect, so that it is cleared next time.
-    private var areOutcomesOld = false
 
     /// Creates an empty history. `isWhole` declares that it lacks no earlier write, and must be true only if the
     /// replica has applied nothing yet.
@@ -101,23 +105,20 @@ public struct SettledWrites: Sendable {
     /// response is too large to retain.
     public mutating func record(_ outcome: Outcome, of number: RequestNumber) {
         var outcome = outcome
-        guard outcomeBytes + outcome.response.count <= Self.outcomeBytesMax else { return }
-        outcomeBytes += outcome.response.count
-        let bytes = outcome.previous?.value.count ?? 0
-        if outcomeBytes + bytes > Self.outcomeBytesMax {
-            outcome.previous = nil
-        } else {
-            outcomeBytes += bytes
-        }
-        outcomes[Name(router: number.router, serial: number.serial)] = outcome
+        let room =
+            Self.outcomeBytesMax - outcomes.older.bytes - outcomes.recent.bytes
+            - outcome.response.count
+        guard room >= 0 else { return }
+        if outcome.previous?.value.count ?? 0 > room { outcome.previous = nil }
+        outcomes.recent.bytes += outcome.response.count + (outcome.previous?.value.count ?? 0)
+        outcomes.recent.byName[Name(router: number.router, serial: number.serial)] = outcome
     }
 
     /// Forgets old writes and outcomes, which frees the memory of a burst. Call it every second.
     public mutating func age(at now: Instant) {
         guard now - agedAt >= Self.ageInterval else { return }
         agedAt = now
-        if areOutcomesOld { forgetOutcomes() }
-        areOutcomesOld = !outcomes.isEmpty
+        outcomes = (outcomes.recent, Outcomes())
         guard older.count + recent.count > 2 * Self.countKept else { return }
         if recent.count >= Self.countKept {
             forgetOlder()
@@ -142,8 +143,6 @@ public struct SettledWrites: Sendable {
         }
     }
 
-    private mutating func forgetOutcomes() { (outcomes, outcomeBytes) = ([:], 0) }
-
     /// Returns the outcome of each write in the inquiry, in order. Precondition: the replica leads in the term of the
     /// inquiry, and has applied an entry of that term.
     public func fates(of inquiry: WriteInquiry) -> [Fate] {
@@ -151,7 +150,9 @@ public struct SettledWrites: Sendable {
         let forgotten = lastForgotten[inquiry.router]
         return inquiry.writes.map { write in
             let name = Name(router: inquiry.router, serial: write.serial)
-            if let outcome = outcomes[name] { return .ended(outcome) }
+            if let outcome = outcomes.recent.byName[name] ?? outcomes.older.byName[name] {
+                return .ended(outcome)
+            }
             let isCovered =
                 forgotten == nil && isWhole
                 || write.after != 0 && (forgotten == write.after || known.contains(write.after))
