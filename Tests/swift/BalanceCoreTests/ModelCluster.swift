@@ -266,7 +266,11 @@ final class ModelCluster: GoalSource {
             .splitAndMove(_, _, _, .newGroup(let members, let leader)):
             groups.append(snapshot.groups.count)
             form(members, leader: leader)
-            snapshot.groups[groups[1]].kind = snapshot.groups[groups[0]].kind
+            let source = snapshot.groups[groups[0]]
+            snapshot.groups[groups[1]].kind = source.kind
+            if Set(members) == Set(source.members) {
+                snapshot.groups[groups[1]].diskSet = source.diskSet
+            }
         default: break
         }
         for group in groups {
@@ -285,6 +289,7 @@ final class ModelCluster: GoalSource {
             let members = group.members.filter { $0 != from } + [to]
             snapshot.groups[groups[0]].members = members
             if group.leader == from { elect(members[0], in: groups[0]) }
+            snapshot.groups[groups[0]].diskSet = nil
             movedBytes += group.bytes
         case .moveShard(let id, _): move(Int(id.rawValue) - 1, to: groups[1])
         case .split(let id, let key): split(id, at: key)

@@ -29,7 +29,6 @@ struct CostSearch {
     /// The most move searches in one plan; there are fewer above 128 nodes. Remaining moves are left to the next plan.
     private static let searchesMax = 1_024
     private static let sourcesMax = 4
-    private static let receiversMax = 6
 
     private(set) var layout: Layout
     private(set) var catalog: ShardCatalog
@@ -180,10 +179,7 @@ struct CostSearch {
         let price = CopyPrice(relieving: node, in: layout)
         let search = ReceiverSearch(
             layout: layout, node: node, source: source, filling: filling, permits: permits)
-        let receivers =
-            Array(search.receivers().prefix(Self.receiversMax))
-            + (filling == .lastResort ? search.newGroupsOnSourceDisks() : [])
-        for receiver in receivers {
+        for receiver in search.receivers() {
             let pieces = PieceSearch(
                 layout: layout, node: node, source: source, receiver: receiver, filling: filling,
                 permits: permits, price: price)

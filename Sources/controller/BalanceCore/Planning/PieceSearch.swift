@@ -146,6 +146,10 @@ struct PieceSearch {
         guard relief > least,
             relief >= (level / 30).scaled(piece.bytes, of: max(piece.bytes, source.facts.bytes))
         else { return false }
+        // Load above the target must move again, which is worth one large step but not many small ones.
+        if filling == .handover, shift.peak(in: layout) > layout.target, 2 * piece.cost < wanted {
+            return false
+        }
         guard piece.cost <= costMax(wanted) else {
             return shift.relieves(node, by: load.leader / 20 + layout.nodes[node].error, in: layout)
         }

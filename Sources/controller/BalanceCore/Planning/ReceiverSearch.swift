@@ -2,6 +2,8 @@
 
 /// The strategies for deciding how much load a node receives, in the order in which they are tried.
 enum Filling: CaseIterable {
+    /// Divides a group's load among its own members by handovers, which relieves the leader at once.
+    case handover
     /// Gives each node its share of the cluster's leader cost. That leaves room for the follower cost that later steps
     /// add, so that no data has to move twice.
     case share
@@ -29,6 +31,7 @@ struct ReceiverSearch {
     private typealias Followers = [(node: Int, burden: Int)]
 
     private static let leadersMax = 6
+    private static let receiversMax = 6
 
     let layout: Layout
     let node: Int
@@ -36,10 +39,19 @@ struct ReceiverSearch {
     let filling: Filling
     let permits: Permits
 
-    /// Returns the existing or new groups that could take load from `source`, best first. Groups that are busy with an
-    /// operation come last, because a move would have to wait for them. Among the rest, groups that need no copy come
-    /// first.
+    /// Returns the existing or new groups that could take load from `source`, best first.
     func receivers() -> [Receiver] {
+        switch filling {
+        // A busy group may stay so for a whole copy, which is no reason to postpone other moves.
+        case .handover: onSourceDisks().filter { !isBusy($0) }
+        case .share, .level: onAnyDisks()
+        case .lastResort: onAnyDisks() + onSourceDisks()
+        }
+    }
+
+    /// Groups that are busy with an operation come last, because a move would have to wait for them. Among the rest,
+    /// groups that need no copy come first.
+    private func onAnyDisks() -> [Receiver] {
         let spareCosts = layout.eligible.map { (node: $0, spareCost: spareCost(on: $0)) }
             .filter { $0.node != node && $0.spareCost > 0 && layout.nodes[$0.node].facts.mayLead }
             .sorted { ($1.spareCost, $0.node) < ($0.spareCost, $1.node) }
@@ -61,25 +73,31 @@ struct ReceiverSearch {
                 ranked.append((rank, receiver))
             }
         }
-        return ranked.sorted { $0.rank > $1.rank }.map(\.receiver)
+        return ranked.sorted { $0.rank > $1.rank }.prefix(Self.receiversMax).map(\.receiver)
     }
 
-    /// Returns groups that could be formed on the source group's disks and led by one of its followers, best first.
-    /// They take shards without a copy, but do not reduce follower cost, so they are the last resort. A node leads at
-    /// most one group on those disks.
-    func newGroupsOnSourceDisks() -> [Receiver] {
-        guard permits.splits, source.leader == node, source.facts.diskSet != nil,
-            source.members.allSatisfy({ layout.accepts($0, bytes: 0) })
-        else { return [] }
+    /// Returns existing or new groups on the source group's disks that one of its followers could lead, best first. They
+    /// take shards without a copy, but do not reduce follower cost. A node leads at most one group on those disks.
+    private func onSourceDisks() -> [Receiver] {
+        guard source.leader == node, source.facts.diskSet != nil else { return [] }
         let siblings = layout.nodes[node].groups.filter { sharesDisks(layout.groups[$0]) }
-        guard !siblings.contains(where: layout.isIdle) else { return [] }
-        let leaders = source.members.filter { member in
-            spareCost(on: member) > 0 && !siblings.contains { layout.groups[$0].leader == member }
+        let mayForm =
+            permits.splits && !siblings.contains(where: layout.isIdle)
+            && source.members.allSatisfy { layout.accepts($0, bytes: 0) }
+        // A smaller difference is mostly follower cost or noise, and is not worth another busy group.
+        let leaders = source.members.filter {
+            layout.nodes[$0].facts.mayLead && spareCost(on: $0) > 0
+                && (filling == .lastResort || 2 * layout.level($0) < layout.level(node))
         }
         return leaders.sorted { spareCost(on: $0) > spareCost(on: $1) }.compactMap { leader in
-            var receiver = Receiver(
+            let led = siblings.filter { layout.groups[$0].leader == leader }
+            let formed = Receiver(
                 members: source.members, leader: leader, bytesMax: .max,
                 requestsMax: permits.groupRateMax, isHandover: true)
+            let usable = (led + siblings).lazy.compactMap { existing($0, ledBy: leader) }
+            guard var receiver = usable.first ?? (mayForm && led.isEmpty ? formed : nil) else {
+                return nil
+            }
             receiver.wanted = wanted(by: receiver, spareCost: spareCost(on: leader))
             return receiver.wanted > 0 ? receiver : nil
         }
@@ -103,10 +121,17 @@ struct ReceiverSearch {
 
     private func spareCost(on other: Int) -> Int {
         let cost = layout.nodes[other].cost
-        guard filling == .share else {
-            let level = filling == .level ? layout.target.scaled(1_015) : layout.level(node)
-            return layout.cost(atLevel: level, on: other) - cost
+        switch filling {
+        case .handover:
+            let mean = source.members.reduce(0) { $0 + layout.level($1) } / source.members.count
+            return layout.cost(atLevel: max(mean, layout.target), on: other) - cost
+        case .share: return spareShare(on: other)
+        case .level: return layout.cost(atLevel: layout.target.scaled(1_015), on: other) - cost
+        case .lastResort: return layout.cost(atLevel: layout.level(node), on: other) - cost
         }
+    }
+
+    private func spareShare(on other: Int) -> Int {
         let share = layout.cost(atLevel: layout.leaderTarget, on: other)
         let spareCost = min(
             share - layout.nodes[other].leaderCost,
