@@ -37,6 +37,7 @@ import Testing
         #expect(report.clients.errors == 0 && report.pager.pages.isEmpty, "\n\(report)")
         #expect(report.copies.missedInReboots > 0 && report.redundancy.clusterSeconds > 3 * 230)
         #expect(report.copies.moved >= report.copies.minimumForFailures)
+        #expect(report.copies.begunDuringReboots == 0, "\n\(report)")
     }
 
     @Test func withoutAGracePeriodRebootsAreCopied() {

@@ -63,6 +63,14 @@ struct BalanceInput {
             cluster.now - cluster.activeSince < first ? first : runtime.time(.rebalanceSustain)
         // A repair is about to shift the load again, so only a busy node is worth a copy meanwhile.
         if yieldsToRepair { policy.rebalanceSustain = Nanoseconds(.max) }
+        // A restarting node takes its load back within minutes, so only a saturated node is worth a copy meanwhile.
+        let awaitsNode = cluster.nodes.elements.contains { node in
+            guard requested == nil, !node.groups.isEmpty else { return false }
+            return node.isLive
+                ? !node.isSettled(for: cluster.settings.rebalanceAfter, now: cluster.now)
+                : cluster.hasStoppedCleanly(node.record.id) && cluster.graceLeft(for: node) != nil
+        }
+        if awaitsNode { policy.busyCPU = max(policy.busyCPU, Thresholds.saturatedCPU) }
         policy.shardSlots = max(0, Int(runtime[.movesMax]) - cluster.operations.onShards.count)
         // Half of the slots stay free for repair.
         let copying = open.count { !$0.isProposed && $0.record.kind.bringsReplica }
