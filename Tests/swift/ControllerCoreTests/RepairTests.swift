@@ -172,6 +172,17 @@ import Testing
         #expect(counts.sorted() == [0, 0, lost], "\(operations(simulation))")
     }
 
+    @Test(arguments: [false, true])
+    func aFailedDiskIsRepairedByAsManyDisksAsADeadNode(isNodeDead: Bool) {
+        let simulation = cluster(seed: 29, nodes: 16, spares: 0) {
+            ($0.settings.groupsInitial, $0.disks) = (64, ["/a"])
+        }
+        simulation.fillGroups()
+        if isNodeDead { simulation.crash(node: 0) } else { simulation.failDisk(node: 0) }
+        simulation.run(for: .seconds(15)) { repairs(simulation).contains(where: \.isFinished) }
+        #expect(repairs(simulation).count == 64 * 3 / 16, "\(why(simulation))")
+    }
+
     @Test func theLargestGroupIsRepairedFirstAndThenTheSmallest() {
         let simulation = cluster(seed: 27, nodes: 3, spares: 1) {
             ($0.settings.groupsInitial, $0.disks) = (4, ["/a"])

@@ -21,15 +21,15 @@ struct RepairLoad: Sendable {
 
     mutating func add(_ id: GroupID, to target: NodeID, in cluster: any ClusterView) {
         let weight = Self.weight(of: id, in: cluster)
-        for node in Self.liveMembers(of: id, in: cluster) + [target] {
+        for node in Self.sources(of: id, in: cluster) + [target] {
             loads[node, default: 0] += weight
         }
     }
 
-    /// Whether all live members of the group have room for its repair.
+    /// Whether all working members of the group have room for its repair.
     func hasSources(for id: GroupID, in cluster: any ClusterView) -> Bool {
         let weight = Self.weight(of: id, in: cluster)
-        return Self.liveMembers(of: id, in: cluster).allSatisfy { hasRoom(for: weight, on: $0) }
+        return Self.sources(of: id, in: cluster).allSatisfy { hasRoom(for: weight, on: $0) }
     }
 
     func hasRoom(for weight: Int, on node: NodeID) -> Bool {
@@ -43,9 +43,12 @@ struct RepairLoad: Sendable {
         return min(max(cluster.shards.count(in: id), weights.lowerBound), weights.upperBound)
     }
 
-    private static func liveMembers(of id: GroupID, in cluster: any ClusterView) -> [NodeID] {
-        (cluster.groups[id]?.record.placements ?? []).map(\.node).filter {
-            cluster.nodes[$0]?.isLive == true
+    /// A node whose disk has failed is live, but takes no part in the repair of that disk's replicas.
+    private static func sources(of id: GroupID, in cluster: any ClusterView) -> [NodeID] {
+        guard let group = cluster.groups[id] else { return [] }
+        return zip(group.record.placements, group.reports).compactMap { placement, report in
+            report?.state == .active && cluster.nodes[placement.node]?.isLive == true
+                ? placement.node : nil
         }
     }
 }
