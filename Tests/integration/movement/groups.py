@@ -19,9 +19,10 @@ IDLE_SECONDS = 10
 def loaded(groups: int, records: int, value_bytes: int, nodes: int, spares: int) -> Iterator[Cluster]:
     """A playground with a shard of `records` in each group. `nodes` includes the spares."""
     with playground(*map(str, ("--nodes", nodes, "--spares", spares, "--groups", groups)), tls=True) as cluster:
-        cuts = [key(index * records) for index in range(1, groups)]
+        cuts = [key(index * max(1, records)) for index in range(1, groups)]
         cluster.redis(timeout=120).execute_command("KV.CREATE", TABLE, *(["SPLIT", *cuts] if cuts else []))
-        bench(cluster, Work(records=groups * records, bytes=value_bytes, connections=2), "load", *INCOMPRESSIBLE)
+        if records:
+            bench(cluster, Work(records=groups * records, bytes=value_bytes, connections=2), "load", *INCOMPRESSIBLE)
         cluster.wait_until_equal(120)
         yield cluster
 
@@ -43,9 +44,10 @@ def repair_seconds(cluster: Cluster) -> float:
 
 
 def idle() -> dict[str, float]:
+    """The shards stay empty, because the balancer watches for minutes whether a burst of requests returns."""
     cores = {}
     for groups in (2, 1_000):
-        with loaded(groups, 1, 100, nodes=4, spares=1) as cluster:
+        with loaded(groups, 0, 100, nodes=4, spares=1) as cluster:
             time.sleep(IDLE_SECONDS)
             start = usage(cluster)
             time.sleep(IDLE_SECONDS)

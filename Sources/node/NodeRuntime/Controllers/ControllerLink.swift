@@ -17,6 +17,8 @@ struct SentHeartbeats {
     var loadNumber: UInt64 = 0
     /// When the last heartbeat was sent; nil if the next one must carry all reports.
     var time: Instant?
+    /// When the last heartbeat that reported all replicas was sent.
+    var completeAt = Instant.origin
 }
 
 /// What a `ControllerLink` sends for its node, and where it delivers what the controller says.

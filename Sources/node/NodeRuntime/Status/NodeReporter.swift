@@ -24,7 +24,7 @@ final class NodeReporter {
     private let status: NodeStatus
     private let lostDisks: [LostDisk]
     private var usage: UsageReporter
-    /// As of the last heartbeat that reported all replicas.
+    /// As of the last load report.
     private var datedAhead: [DatedAhead] = []
     private var context: NodeContext { services.context }
     private var disks: [Disk] { services.intake.disks }
@@ -41,18 +41,19 @@ final class NodeReporter {
         (self.lostDisks, self.usage, self.incarnation) = (lostDisks, usage, incarnation)
     }
 
-    /// Builds the next heartbeat for one controller, and records it in `sent`. One that carries the load, which is once
-    /// a second, reports all replicas.
+    /// Builds the next heartbeat for one controller, and records it in `sent`.
     func heartbeat(_ sent: inout SentHeartbeats, _ scope: HeartbeatScope, shards: [ShardReport])
         -> NodeHeartbeat
     {
         let (now, previous) = (context.now, sent)
+        let isBrief = scope == .awake && now - previous.completeAt < Self.completeInterval
+        let known = isBrief ? previous.time ?? .origin : .origin
         sent = SentHeartbeats(
-            sequence: previous.sequence + 1, loadNumber: loadReporter.number, time: now)
+            sequence: previous.sequence + 1, loadNumber: loadReporter.number, time: now,
+            completeAt: known == .origin ? now : previous.completeAt)
         let hasLoad = previous.loadNumber == loadReporter.number
-        let known = scope == .awake && hasLoad ? previous.time ?? .origin : .origin
         let listed = services.replicas.awake(since: known)
-        if known == .origin { datedAhead = findDatedAhead() }
+        if !hasLoad { datedAhead = findDatedAhead() }
         var heartbeat = NodeHeartbeat(
             node: context.cluster.node, incarnation: incarnation, sequence: sent.sequence,
             mapRevision: context.cluster.map.revision,
@@ -89,6 +90,9 @@ final class NodeReporter {
     }
 
     private static let datedAheadMax = 16
+    /// The time between heartbeats that report sleeping replicas too. Their reports do not change, so this only bounds
+    /// how long the controller can miss one. It is below the default of `repair.after`.
+    private static let completeInterval = Nanoseconds.seconds(5)
 
     func reportTelemetry(isLast: Bool = false) {
         var report = TelemetryReport()

@@ -20,12 +20,16 @@ struct ReplicaVerdicts: Sendable {
         let knownFrom: OperationID
     }
 
-    private(set) var outvoted = SortedRecords<ReplicaID, Mark>()
-    private(set) var disputes = SortedRecords<ShardID, ShardDispute>()
+    private(set) var outvoted = SortedRecords<ReplicaID, Mark>() { didSet { isStale = true } }
+    private(set) var disputes = SortedRecords<ShardID, ShardDispute>() { didSet { isStale = true } }
     /// The copies whose agreement with another replica proves nothing, because that one may be their source.
-    private var unconfirmed = SortedRecords<ReplicaID, (mark: Mark, tables: UnconfirmedTables)>()
+    private var unconfirmed = SortedRecords<ReplicaID, (mark: Mark, tables: UnconfirmedTables)>() {
+        didSet { isStale = true }
+    }
     /// `entries` as the metadata has them.
     private var stored: Set<MetadataChange> = []
+    /// Whether `stored` may differ from `entries`. Comparing them is too costly for every tick and verified shard.
+    private var isStale = false
 
     func isOutvoted(_ replica: ReplicaID) -> Bool { outvoted[replica] != nil }
 
@@ -49,7 +53,7 @@ struct ReplicaVerdicts: Sendable {
         }
         switch verdict {
         case .decided(let shard, let replicas):
-            disputes.remove(shard)
+            if disputes[shard] != nil { disputes.remove(shard) }
             for replica in replicas where !isOutvoted(replica) {
                 outvoted.set(mark(replica), for: replica)
             }
@@ -79,8 +83,9 @@ struct ReplicaVerdicts: Sendable {
 
     /// Returns the changes that make the metadata list the present verdicts.
     mutating func takeChanges() -> [MetadataChange] {
+        guard isStale else { return [] }
         let entries = entries
-        defer { stored = Set(entries) }
+        defer { (stored, isStale) = (Set(entries), false) }
         let gone = Set(stored.map(\.key)).subtracting(entries.map(\.key))
         return gone.sorted { $0.lexicographicallyPrecedes($1) }.map { .delete(key: $0) }
             + entries.filter { !stored.contains($0) }
