@@ -150,6 +150,7 @@ settings: {json.dumps(settings)}
         def check():
             targets = self.prometheus("targets")["activeTargets"]
             health = {target["labels"]["instance"]: target["lastError"] or target["health"] for target in targets}
+            assert health.pop("alertmanager", "up") == "up", targets
             assert health == dict.fromkeys(daemons, "up"), health
             return True
         wait_for(check, 90, "scrapes of all daemons")

@@ -80,7 +80,8 @@ def in_one_server(cases):
     """Turns each case into a cluster, and runs those with the same sample interval side by side."""
     servers, separate = {}, []
     for case in cases:
-        if not case["input_series"]:
+        # This alert belongs to the Prometheus server, not to a cluster.
+        if case["name"].startswith("KVWatchdog"):
             separate.append(case)
             continue
         move_to_cluster(case, re.sub(r"\W+", "-", case["name"]))

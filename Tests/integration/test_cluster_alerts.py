@@ -141,6 +141,22 @@ def test_a_page_arrives_and_other_installations_are_left_alone(tmp_path, package
         wait_for(lambda: "'127.0.0.9'" in db1.journal("-u", "rangekeeper-haproxy-resolver"), what="HAProxy's new address")
 
 
+def beat(cluster, notification):
+    for controller in cluster.json("status")["controllers"]:
+        urllib.request.urlopen(f"http://{controller['admin']}/alerts/heartbeat", json.dumps(notification).encode(),
+                               timeout=10).close()
+
+
+def test_doctor_names_the_receivers_that_fail(fresh_cluster):
+    def report(failing):
+        beat(fresh_cluster, {"alerts": [{"status": "firing", "labels": {}, "annotations": {"failing": failing}}]})
+        return fresh_cluster.kvctl("doctor")
+
+    wait_for(lambda: "could not notify by email and slack" in report("email slack ").stdout, what="the finding")
+    assert report("email slack ").returncode != 0 and fresh_cluster.kvctl("status").returncode == 0
+    wait_for(lambda: "RK069" not in report("").stdout, what="the end of the finding")
+
+
 @pytest.mark.long
 def test_doctor_notices_when_the_heartbeat_stops(fresh_cluster):
     def notices():
@@ -148,12 +164,8 @@ def test_doctor_notices_when_the_heartbeat_stops(fresh_cluster):
         assert report["verdict"] == "healthy"
         return [finding["severity"] for finding in report["findings"] if finding["code"] == "RK069"]
 
-    def beat():
-        for controller in fresh_cluster.json("status")["controllers"]:
-            urllib.request.urlopen(f"http://{controller['admin']}/alerts/heartbeat", b"{}", timeout=10).close()
-
-    beat()
+    beat(fresh_cluster, {})
     assert notices() == []
     assert wait_for(notices, 330, "the notice") == ["notice"]
-    beat()
+    beat(fresh_cluster, {})
     wait_for(lambda: notices() == [], what="the end of the notice")

@@ -3,6 +3,9 @@ Swift tests keep the golden files equal to what kvctl writes."""
 
 import base64
 import contextlib
+import datetime
+import email
+import email.policy
 import http.server
 import json
 import os
@@ -10,6 +13,7 @@ import re
 import shutil
 import socket
 import socketserver
+import ssl
 import struct
 import subprocess
 import threading
@@ -88,15 +92,37 @@ class Mail(socketserver.StreamRequestHandler):
             commands.append(line)
             if line == "DATA":
                 self.wfile.write(b"354 go on\r\n")
-                self.server.received["mail"] = (commands, b"".join(iter(self.rfile.readline, b".\r\n")).decode())
+                letter = b"".join(iter(self.rfile.readline, b".\r\n"))
+                self.server.received["mail"] = (commands, email.message_from_bytes(letter, policy=email.policy.default))
             replies = {"EHLO": "250-test\r\n250 AUTH PLAIN", "AUTH": "235 ok", "QUIT": "221 bye"}
             self.wfile.write(f"{replies.get(line[:4], '250 ok')}\r\n".encode())
 
 
-def test_every_kind_of_receiver_gets_its_alerts(tmp_path):
+#: Alertmanager begins with TLS only on this port. No other test uses the address.
+MAIL_SERVER = ("127.0.4.65", 465)
+
+
+class MailServer(socketserver.ThreadingTCPServer):
+    """Speaks TLS from the first byte, and so offers no STARTTLS."""
+
+    allow_reuse_address = True
+
+    def __init__(self, certificate):
+        super().__init__(MAIL_SERVER, Mail)
+        key = certificate.with_suffix(".key")
+        output("openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", "-subj", "/CN=mail", "-addext",
+               f"subjectAltName=IP:{MAIL_SERVER[0]}", "-keyout", key, "-out", certificate)
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        context.load_cert_chain(certificate, key)
+        self.socket = context.wrap_socket(self.socket, server_side=True)
+
+
+def test_every_kind_of_receiver_gets_its_alerts(tmp_path, monkeypatch):
+    require_privileges()
     received = {}
+    monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "mail.pem"))
     with serving(http.server.ThreadingHTTPServer(("127.0.0.1", 0), Webhooks)) as web, \
-            serving(socketserver.ThreadingTCPServer(("127.0.0.1", 0), Mail)) as mail:
+            serving(MailServer(tmp_path / "mail.pem")) as mail:
         web.received = mail.received = received
         base = f"http://127.0.0.1:{web.server_port}"
         secrets = {"receiver.webhook": "bearer", "receiver.pagerduty": "routing", "warnings.slack": f"{base}/slack",
@@ -105,11 +131,11 @@ def test_every_kind_of_receiver_gets_its_alerts(tmp_path):
         for name in re.findall(r"LoadCredential=(.*):", unit):
             (tmp_path / name).write_text(secrets[name])
 
-        # Every destination becomes one of the two local servers, without TLS, and nothing waits.
+        # Every destination becomes one of the two local servers, and nothing waits.
         text = generated("deployed-alerting.txt", "alertmanager.yml")
         for pattern, replacement in [
-            ("https://", f"{base}/"), ("mail.example:587", f"127.0.0.1:{mail.server_address[1]}"),
-            ("require_tls: true", "require_tls: false"), (r".*tls_config:.*\n", ""), (r"group_wait: \w+", "group_wait: 0s"),
+            ("https://", f"{base}/"), ("mail.example", MAIL_SERVER[0]), (r".*tls_config:.*\n", ""),
+            (r"group_wait: \w+", "group_wait: 0s"), ("group_interval: 5m", "group_interval: 1s"),
             ("/run/credentials/rangekeeper-alertmanager.service", str(tmp_path)),
         ]:
             text, count = re.subn(pattern, replacement, text)
@@ -118,20 +144,33 @@ def test_every_kind_of_receiver_gets_its_alerts(tmp_path):
         config.write_text(yaml.safe_dump(yaml.safe_load(text) | {"global": {"pagerduty_url": f"{base}/pagerduty"}}))
 
         address = f"127.0.0.1:{free_port()}"
-        alerts = [{"labels": {"alertname": name, "severity": severity, "cluster": "shop"},
-                   "annotations": {"summary": f"Summary of {name}", "description": "More.", "runbook_url": f"{base}/{name}"}}
-                  for name, severity in [("KVNoRouter", "critical"), ("KVNodeDown", "warning"), ("KVWatchdog", "none")]]
 
-        def post():
+        def alert(name, severity):
+            return {"labels": {"alertname": name, "severity": severity, "cluster": "shop"},
+                    "annotations": {"summary": f"Summary of {name}", "description": "More.", "runbook_url": f"{base}/{name}"}}
+
+        def post(*alerts):
             request = urllib.request.Request(
                 f"http://{address}/api/v2/alerts", json.dumps(alerts).encode(), {"Content-Type": "application/json"})
             with contextlib.suppress(OSError), urllib.request.urlopen(request, timeout=10):
                 return True
 
+        def await_warning(text):
+            def has_arrived():
+                return (text in received["/slack"][1]["attachments"][0]["text"]
+                        and text in received["mail"][1].get_body().get_content())
+            wait_for(has_arrived, what=f"notifications with {text!r}")
+
         with running("prometheus-alertmanager", f"--config.file={config}", f"--storage.path={tmp_path}/data",
                      f"--web.listen-address={address}", "--cluster.listen-address="):
-            wait_for(post, what="Alertmanager")
+            # The two warnings share a notification.
+            controller = alert("KVControllerDown", "warning")
+            wait_for(lambda: post(alert("KVNoRouter", "critical"), alert("KVNodeDown", "warning"), controller,
+                                  alert("KVWatchdog", "none")), what="Alertmanager")
             wait_for(lambda: len(received) == 8, what="all notifications")
+            await_warning("Summary of KVControllerDown. More.")
+            assert post(controller | {"endsAt": datetime.datetime.now(datetime.UTC).isoformat()})
+            await_warning("Resolved")
 
     authorization, body = received["/pager.example/a?b=c%20d"]
     assert (authorization, body["commonLabels"]["alertname"]) == ("Bearer bearer", "KVNoRouter")
@@ -140,10 +179,12 @@ def test_every_kind_of_receiver_gets_its_alerts(tmp_path):
     assert "shop: Summary of KVNoRouter" in event["payload"]["summary"]
     assert event["links"][0]["href"] == f"{base}/KVNoRouter"
     message = received["/slack"][1]["attachments"][0]
-    assert (message["text"].strip(), message["title_link"]) == ("Summary of KVNodeDown. More.", f"{base}/KVNodeDown")
+    title, text = "shop: KVNodeDown firing", "Summary of KVNodeDown. More. Resolved: Summary of KVControllerDown."
+    assert (message["title"], message["text"].strip(), message["title_link"]) == (title, text, f"{base}/KVNodeDown")
     commands, letter = received["mail"]
-    assert {"AUTH PLAIN " + base64.b64encode(b"\0kv\0password").decode(), "RCPT TO:<b@example.com>"} <= set(commands)
-    assert "KVNodeDown" in letter
+    assert {"AUTH PLAIN " + base64.b64encode(b"\0kv\0password").decode(), "RCPT TO:<b@example.com>",
+            "EHLO example.com"} <= set(commands)
+    assert (letter["Subject"], letter.get_body().get_content().strip()) == (title, f"{text} Runbook: {base}/KVNodeDown")
     assert received["/deadman.example/shop"][0] is None
     assert {received[f"/10.0.1.{number}:7301/alerts/heartbeat"][0] for number in (1, 2, 3)} == {"Bearer scrape"}
 

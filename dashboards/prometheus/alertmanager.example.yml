@@ -52,7 +52,7 @@ receivers:
   - name: on-call
     pagerduty_configs:
       - routing_key_file: /etc/prometheus/pagerduty.key
-        description: '{{ .CommonLabels.cluster }}: {{ range .Alerts }}{{ .Annotations.summary }}. {{ .Annotations.description }} {{ end }}'
+        description: '{{ .CommonLabels.cluster }}: {{ range .Alerts.Firing }}{{ .Annotations.summary }}. {{ .Annotations.description }} {{ end }}{{ range .Alerts.Resolved }}Resolved: {{ .Annotations.summary }}. {{ end }}'
         links:
           - text: Runbook
             href: '{{ .CommonAnnotations.runbook_url }}'

@@ -38,6 +38,10 @@ scrape_configs:
     honor_labels: true
     file_sd_configs:
       - files: [targets/kvrouter.yml]
+  # Lets `kvctl doctor` report notifications that fail.
+  # - job_name: rangekeeper-alertmanager
+  #   static_configs:
+  #     - targets: [localhost:9093]
 
 alerting:
   # The two addresses serve the links and need not be on the alerts.

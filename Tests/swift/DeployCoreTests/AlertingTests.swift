@@ -60,7 +60,7 @@ import TopologyFile
                 pagerduty: {file: pagerduty.key}
               warnings:
                 slack: {file: slack.url}
-                email: {to: [a@example.com, b@example.com], from: kv@example.com, server: "mail.example:587",
+                email: {to: [a@example.com, b@example.com], from: kv@example.com, server: "mail.example:465",
                         user: kv, password: {env: SMTP}}
               heartbeat: https://deadman.example/shop
             """, prometheus: "{host: db1, token: {file: token}, alertmanagers: ['other:9093']}")
@@ -78,6 +78,14 @@ import TopologyFile
             ])
         let passwords = topology.secretReferences.filter(\.isPassword).map(\.source)
         #expect(secrets.allSatisfy { passwords.contains($0.source) })
+    }
+
+    @Test(arguments: [(25, true), (587, true), (465, false)])
+    func mailDemandsSTARTTLSUnlessItsPortBeginsWithTLS(port: Int, demands: Bool) throws {
+        let topology = try topology(
+            "{receiver: {email: {to: a@b, from: a@b, server: 'c:\(port)'}}}")
+        let files = topology.desired(topology.hosts[0]).files.map(\.content).joined()
+        #expect(files.contains("require_tls: \(demands)"))
     }
 
     @Test func besidePrometheusItListensOnLoopback() throws {

@@ -11,6 +11,15 @@ groups:
           description: >-
             This alert always fires. Route it to a dead man's switch to detect failures of alert
             delivery.
+          # The controllers read this from the heartbeat: the kinds of receiver that failed within 30
+          # minutes. Heartbeats to a controller that is down count as failed webhooks, so those are
+          # left out meanwhile.
+          failing: >-
+            {{ range printf `max by (integration) (max_over_time((
+            increase(alertmanager_notifications_failed_total{job="rangekeeper-alertmanager", cluster=%q}[5m]) > 0
+            unless on (integration)
+            label_replace(min_over_time(up{job="kvcontrollerd"}[10m]) == 0, "integration", "webhook", "", "")
+            )[25m:1m]))` $labels.cluster | query | sortByLabel "integration" }}{{ .Labels.integration }} {{ end }}
           runbook_url: "{{ $externalLabels.runbooks }}/KVWatchdog.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-overview{{ with $labels.cluster }}?var-cluster={{ urlquery . }}{{ end }}{{ end }}"
       - alert: KVTargetsAbsent

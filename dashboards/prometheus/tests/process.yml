@@ -11,6 +11,60 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="KVWatchdog", alertstate="firing", severity="none"}'
             value: 1
+  - name: KVWatchdog fires with the receivers that failed lately
+    interval: 1m
+    input_series:
+      - series: 'alertmanager_notifications_failed_total{job="rangekeeper-alertmanager", integration="email"}'
+        values: '0x10 1x60'
+      - series: 'alertmanager_notifications_failed_total{job="rangekeeper-alertmanager", integration="webhook"}'
+        values: '0x10 1x60'
+      - series: 'alertmanager_notifications_failed_total{job="rangekeeper-alertmanager", integration="slack"}'
+        values: '0x70'
+      - series: 'up{job="kvcontrollerd", instance="controller-1"}'
+        values: '1x70'
+    alert_rule_test:
+      - eval_time: 35m
+        alertname: KVWatchdog
+        exp_alerts:
+          - exp_labels: {severity: none}
+            exp_annotations:
+              summary: Alerting pipeline heartbeat
+              description: This alert always fires. Route it to a dead man's switch to detect failures of alert delivery.
+              failing: "email webhook "
+              runbook_url: /KVWatchdog.md
+              dashboard_url: ""
+      - eval_time: 45m
+        alertname: KVWatchdog
+        exp_alerts:
+          - exp_labels: {severity: none}
+            exp_annotations:
+              summary: Alerting pipeline heartbeat
+              description: This alert always fires. Route it to a dead man's switch to detect failures of alert delivery.
+              failing: ""
+              runbook_url: /KVWatchdog.md
+              dashboard_url: ""
+  - name: KVWatchdog fires without the heartbeats to a controller that was down
+    interval: 1m
+    input_series:
+      - series: 'alertmanager_notifications_failed_total{job="rangekeeper-alertmanager", integration="email"}'
+        values: '0x10 1x60'
+      - series: 'alertmanager_notifications_failed_total{job="rangekeeper-alertmanager", integration="webhook"}'
+        values: '0x10 1x60'
+      - series: 'alertmanager_notifications_failed_total{job="rangekeeper-alertmanager", integration="slack"}'
+        values: '0x70'
+      - series: 'up{job="kvcontrollerd", instance="controller-1"}'
+        values: '1x8 0x2 1x60'
+    alert_rule_test:
+      - eval_time: 35m
+        alertname: KVWatchdog
+        exp_alerts:
+          - exp_labels: {severity: none}
+            exp_annotations:
+              summary: Alerting pipeline heartbeat
+              description: This alert always fires. Route it to a dead man's switch to detect failures of alert delivery.
+              failing: "email "
+              runbook_url: /KVWatchdog.md
+              dashboard_url: ""
   - name: KVTargetsAbsent fires
     interval: 1m
     input_series:

@@ -30,8 +30,8 @@ public struct HealthInputs {
     /// The state of the metadata backup, or nil if it is not configured. The same holds for `dataBackup`.
     public var metadataBackup: MetadataBackupState?
     public var dataBackup: DataBackupState?
-    /// The number of heartbeats received from Alertmanager, or nil to skip the check that alerting works.
-    public var alertingHeartbeats: UInt64?
+    /// The heartbeats received from Alertmanager, or nil to skip the check that alerting works.
+    public var alertingHeartbeats: AlertingCheck.Heartbeats?
 
     public init(address: String) { self.address = address }
 }

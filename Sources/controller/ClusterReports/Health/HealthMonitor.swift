@@ -53,11 +53,10 @@ public struct HealthMonitor {
         findings += views.overloadFindings()
         findings += views.hotspotFindings()
         findings += controller.records.keyspaceExcesses(now: now).map(Finding.outgrownKeyspace)
-        if let count = inputs.alertingHeartbeats,
-            let silence = alerting.finding(
-                heartbeats: count, machines: controller.machineCount, now: now)
+        if let heartbeats = inputs.alertingHeartbeats,
+            let finding = alerting.finding(heartbeats, machines: controller.machineCount, now: now)
         {
-            findings.append(silence)
+            findings.append(finding)
         }
         if let split = layout.splitKeyspace { findings.append(split) }
         return findings + views.hostFindings(inputs, given: findings)

@@ -2,6 +2,7 @@ import AdminHTTP
 import ClusterReports
 import ControllerCore
 import EventLoop
+import HealthCore
 import KVBase
 import Synchronization
 
@@ -29,13 +30,16 @@ final class AlertInbox: Sendable {
 
     /// The latest state of each alert, by name.
     private let waiting = Mutex<[String: (alert: Alert, at: Instant)]>([:])
-    private let heartbeatCount = Atomic<UInt64>(0)
+    private let received = Mutex(AlertingCheck.Heartbeats())
 
-    /// The number of heartbeats that Alertmanager has posted since this process started.
-    var heartbeats: UInt64 { heartbeatCount.load(ordering: .relaxed) }
+    var heartbeats: AlertingCheck.Heartbeats { received.withLock { $0 } }
 
-    func receiveHeartbeat() -> AdminResponse {
-        heartbeatCount.wrappingAdd(1, ordering: .relaxed)
+    /// Any request counts as a heartbeat. Alertmanager's has the annotation `failing` of `KVWatchdog`.
+    func receiveHeartbeat(_ body: Bytes) -> AdminResponse {
+        let notification: Notification? = try? AdminJSON.decode(body)
+        let failing = Self.plain(notification?.alerts.first?.annotations?["failing"] ?? "")
+            .split(separator: " ").map(String.init)
+        received.withLock { $0 = .init(count: $0.count + 1, failing: failing) }
         return .text("noted\n")
     }
 

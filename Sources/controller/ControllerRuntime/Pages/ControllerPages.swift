@@ -32,7 +32,7 @@ final class ControllerPages: Sendable {
         }
         RunbookPages.add(to: daemon)
         daemon.addAction("/alerts") { [alerts] in alerts.receive($0.body) }
-        daemon.addAction("/alerts/heartbeat") { [alerts] _ in alerts.receiveHeartbeat() }
+        daemon.addAction("/alerts/heartbeat") { [alerts] in alerts.receiveHeartbeat($0.body) }
         daemon.addDebugPage("queues") { [self] _ in .json(queues.withLock { $0 }) }
     }
 

@@ -8,10 +8,16 @@ struct AlertReceivers {
     private(set) var needsAuthority = false
     private var lines = ["receivers:"]
 
-    /// Go templates for the text of a notification, and for the runbook of its first alert.
+    // Go templates for a notification. It can hold alerts of several names, and both firing and resolved ones.
+    private static let mainAlert = "(index (or .Alerts.Firing .Alerts) 0)"
+    private static let title =
+        "{{ .CommonLabels.cluster }}: {{ \(mainAlert).Labels.alertname }} {{ .Status }}"
     private static let summary =
-        "{{ range .Alerts }}{{ .Annotations.summary }}. {{ .Annotations.description }} {{ end }}"
-    private static let runbook = "{{ (index .Alerts 0).Annotations.runbook_url }}"
+        "{{ range .Alerts.Firing }}{{ .Annotations.summary }}. {{ .Annotations.description }} {{ end }}"
+        + "{{ range .Alerts.Resolved }}Resolved: {{ .Annotations.summary }}. {{ end }}"
+    private static let runbook = "{{ \(mainAlert).Annotations.runbook_url }}"
+    /// Alertmanager opens this SMTP port with TLS. With `require_tls`, version 0.25 would demand STARTTLS as well.
+    private static let implicitTLSPort: UInt16 = 465
 
     var text: String { lines.joined(separator: "\n") }
 
@@ -45,7 +51,7 @@ struct AlertReceivers {
             kind = "slack"
             fields += [
                 "api_url_file: \(credential("\(key).slack", url))",
-                "title: '{{ .CommonLabels.cluster }}: {{ .CommonLabels.alertname }} {{ .Status }}'",
+                "title: '\(Self.title)'",
                 "title_link: '\(Self.runbook)'", "text: '\(Self.summary)'",
             ]
         case .pagerDuty(let routingKey):
@@ -95,11 +101,17 @@ struct AlertReceivers {
     private mutating func fields(of email: Topology.Alertmanager.Email, credential name: String)
         -> [String]
     {
+        let domain = String(email.sender.split(separator: "@").last ?? "")
         var fields = [
             "to: \(JSONText.quoted(email.recipients.joined(separator: ", ")))",
             "from: \(JSONText.quoted(email.sender))",
             "smarthost: \(JSONText.quoted(email.server.description))",
-            "require_tls: \(email.requiresTLS)",
+            "require_tls: \(email.requiresTLS && email.server.port != Self.implicitTLSPort)",
+            // Strict relays refuse the default, localhost.
+            "hello: \(JSONText.quoted(domain))",
+            // The default letter links to Alertmanager's port, which may listen only on loopback.
+            "headers: {Subject: '\(Self.title)'}", "html: ''",
+            "text: '\(Self.summary)Runbook: \(Self.runbook)'",
         ]
         if let user = email.user, let password = email.password {
             fields.append("auth_username: \(JSONText.quoted(user))")

@@ -63,6 +63,14 @@ struct PrometheusFiles {
         for role in DaemonRole.allCases {
             lines += job(role, targets.filter { $0.daemon.role == role })
         }
+        // The alert `KVWatchdog` tells the controllers which notifications fail.
+        if let address = topology.alertmanagerAddress {
+            lines += [
+                "  - job_name: rangekeeper-alertmanager", "    static_configs:",
+                "      - targets: [\(JSONText.quoted(address.description))]",
+                "        labels: {instance: alertmanager}",
+            ]
+        }
         let alertmanagers =
             [topology.alertmanagerAddress].compactMap(\.self) + prometheus.alertmanagers
         if !alertmanagers.isEmpty {
