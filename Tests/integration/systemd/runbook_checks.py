@@ -308,7 +308,7 @@ def stolen_keys_are_of_no_use():
 def a_closed_cluster_is_opened_again():
     """The other pages are about other things: they find a cluster as it was before there were certificates."""
     global first_controller
-    for command in (("accept",), ("open", "--yes")):
+    for command in (("accept",), ("disable", "--yes")):
         done = kvctl("security", *command)
         assert done.returncode == 0, done.stderr
     del exported["KVCTL_IDENTITY"]
