@@ -47,6 +47,68 @@ import Testing
         ControllerSimulationTests.expectConverged(simulation, "handovers")
     }
 
+    private func replicas(on index: Int, _ simulation: ClusterSimulation) throws -> [ReplicaID] {
+        try [GroupID(1), GroupID(2)].map { group in
+            try #require(
+                simulation.controller?.records.groups[group]?.record.placements
+                    .first { $0.node == simulation.nodes[index].id }?.replica)
+        }
+    }
+
+    @Test(arguments: [false, true])
+    func aHandoverKeepsACopyFromVotingBesideItsSource(failsOver: Bool) throws {
+        let simulation = try cluster()
+        let (copies, others) = (try replicas(on: 1, simulation), try replicas(on: 2, simulation))
+        let table = try #require(Base.shards(simulation).first?.table)
+        let (earlier, unrelated) = (TableID(70), TableID(71))
+        simulation.controller?.records.record(.unconfirmed(copies[0], .all), in: GroupID(1))
+        simulation.controller?.records.record(
+            .unconfirmed(copies[1], .only([earlier])), in: GroupID(2))
+        simulation.controller?.records.record(
+            .unconfirmed(others[0], .only([unrelated])), in: GroupID(1))
+        simulation.operate(1, Self.move)
+        simulation.run(for: .seconds(2)) { Base.steps(simulation) == [.done] }
+        try #require(methods(simulation) == [.handover])
+        if failsOver { simulation.crashController() }
+        simulation.run(for: .seconds(4))
+        func unconfirmed(_ replica: ReplicaID) -> [TableID] {
+            [table, earlier, unrelated].filter {
+                simulation.controller?.records.verdicts.isUnconfirmed(replica, for: $0) == true
+            }
+        }
+        #expect(unconfirmed(copies[1]) == [table, earlier] && unconfirmed(others[1]) == [])
+
+        simulation.operate(2, .configure(name: "verify.period", value: "20s"))
+        simulation.run(for: .seconds(30))
+        #expect(simulation.store.durable.copies.isEmpty)
+    }
+
+    /// The new owner could be led from the disk with the wrong records.
+    @Test func aGroupWithAnOutvotedReplicaHandsNothingOver() throws {
+        let simulation = try cluster()
+        var records = try #require(simulation.controller?.records)
+        #expect(HandoverPolicy(records, from: GroupID(1)).objection(to: GroupID(2)) == nil)
+        let wrong = try replicas(on: 1, simulation)[0]
+        records.record(.decided(ShardID(1), outvoted: [wrong]), in: GroupID(1))
+        let objection = HandoverPolicy(records, from: GroupID(1)).objection(to: GroupID(2))
+        #expect(objection?.contains("RK042") == true)
+    }
+
+    @Test func aReplicaThatIsOutvotedDuringAHandoverPassesThatOn() throws {
+        let simulation = try cluster()
+        let wrong = try replicas(on: 1, simulation)
+        simulation.lockedShard = ShardID(1)
+        simulation.operate(1, Self.move)
+        simulation.run(for: .seconds(1))
+        try #require(Base.steps(simulation) == [.switching])
+        simulation.controller?.records.record(
+            .decided(ShardID(1), outvoted: [wrong[0]]), in: GroupID(1))
+        simulation.lockedShard = nil
+        simulation.run(for: .seconds(2)) { Base.steps(simulation).first == .done }
+        try #require(methods(simulation).first == .handover)
+        #expect(simulation.controller?.records.verdicts.isOutvoted(wrong[1]) == true)
+    }
+
     @Test func aLargeCommitDelaysAHandoverButCausesNoCopy() throws {
         let simulation = try cluster()
         simulation.lockedShard = ShardID(1)

@@ -169,6 +169,7 @@ struct ShardMoveBench: ShardMoveCluster {
             case .checkHandover(_, _, _, _, let node): checked.append(node)
             case .discardCommands: note = ""
             case .backOff: backOffs += 1
+            case .passVerdicts(let work): #expect(work.isHandover && stored.group == work.source)
             case .holdCopy, .holdAllReplicas: (holds, operation.isHoldDue) = (holds + 1, false)
             case .runAgain: tick()
             case .store(let change), .advance(let change): store(change)

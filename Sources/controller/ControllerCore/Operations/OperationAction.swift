@@ -111,6 +111,8 @@ enum OperationAction {
     case rememberLogEnd(LogEnd, of: ReplicaID)
     /// Records what a comparison of digests has shown about the replicas of a group.
     case verdict(ReplicaVerdicts.Verdict, GroupID)
+    /// Makes the verdicts on the records that a handover moves apply to the replicas that get them.
+    case passVerdicts(in: ShardWork)
 
     // MARK: Reports
 

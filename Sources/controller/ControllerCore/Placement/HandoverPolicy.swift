@@ -69,6 +69,9 @@ struct HandoverPolicy {
         if let change {
             return "operation \(change.record.id) is changing the replicas of group \(id)"
         }
+        if cluster.verdicts.hasOutvotedReplica(group) {
+            return "a replica of group \(id) has wrong records (RK042)"
+        }
         var liveCount = 0
         for (placement, report) in zip(group.record.placements, group.reports)
         where cluster.nodes[placement.node]?.isLive == true {

@@ -62,6 +62,9 @@ enum ActionExecutor {
                 cluster.record(verdict, in: group)
                 // Before the operation's record, after which a successor would not compare the shard again.
                 cluster.storeVerdicts(&outbox)
+            case .passVerdicts(let work):
+                cluster.passVerdicts(in: work)
+                cluster.storeVerdicts(&outbox)
             case .log(let text, let event, let nodes, let group, let shard):
                 outbox.decide(
                     text, event: event, nodes: nodes, group: group, operation: id, shard: shard,

@@ -140,7 +140,8 @@ struct ShardMove: OperationMachine {
         case .checkDisks:
             let voters = cluster.voters(of: work.target)
             switch diskCheck.advance(voters: voters, isLive: cluster.isLive(node:), now: now) {
-            case .passed: return begin(.takeOver)
+            // If the takeover's reply is lost, repair may remove a marked replica before the move completes.
+            case .passed: return [.passVerdicts(in: work)] + begin(.takeOver)
             case .failed(let reason): return changes.rollback.abandonHandover(reason)
             case .pending(let nodes):
                 return nodes.map {

@@ -90,18 +90,19 @@ struct ShardMoveChanges {
             departure: isHandover ? .handedOver : .copied)
         let remark =
             record.isCancelled && !work.isReversed ? "; the cancellation came too late" : ""
-        let log =
+        let text =
+            "operation \(record.id): group \(work.target) owns shard \(shard.id) with epoch "
+            + "\(owned.epoch), \(record.outcome)" + remark
+        // The verdicts are stored before the new owner, after which no successor would repeat this step.
+        let first: [OperationAction] =
             isHandover
-            ? logNewOwner(at: owned.epoch)
-            : OperationAction.log(
-                "operation \(record.id): group \(work.target) owns shard \(shard.id) with epoch "
-                    + "\(owned.epoch), \(record.outcome)" + remark,
-                .plain(.operationProgress), group: work.target, shard: shard.id)
+            ? [.passVerdicts(in: work), logNewOwner(at: owned.epoch)]
+            : [.log(text, .plain(.operationProgress), group: work.target, shard: shard.id)]
         if work.isReversed {
             let outcome =
                 "rolled back: shard \(shard.id) is in group \(work.target) again, including all "
                 + "writes made during the move" + rollback.remainingSplit(in: cluster)
-            return [log, .finish(change, as: .cancelled, outcome: outcome)]
+            return first + [.finish(change, as: .cancelled, outcome: outcome)]
         }
         let moved =
             "shard \(shard.id) moved from group \(work.source) to group \(work.target)"
@@ -110,7 +111,7 @@ struct ShardMoveChanges {
             // A merge cannot be paused once it has begun, so a paused one waits in `forming`.
             change.record.step = isPaused ? .forming : .merging
             change.record.outcome = moved
-            return [log, .advance(change)]
+            return first + [.advance(change)]
         }
         let retention = cluster.formerCopyRetention.count
         let kept =
@@ -118,7 +119,7 @@ struct ShardMoveChanges {
             ? ""
             : "; group \(work.source) keeps its copy for "
                 + RuntimeSetting.releaseAfter.write(retention)
-        return [log, .finish(change, as: .done, outcome: moved + remark + kept)]
+        return first + [.finish(change, as: .done, outcome: moved + remark + kept)]
     }
 
     private var methodText: String {

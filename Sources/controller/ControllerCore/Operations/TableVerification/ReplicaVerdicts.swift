@@ -33,6 +33,10 @@ struct ReplicaVerdicts: Sendable {
 
     func isOutvoted(_ replica: ReplicaID) -> Bool { outvoted[replica] != nil }
 
+    func hasOutvotedReplica(_ group: GroupStatus) -> Bool {
+        group.record.placements.contains { isOutvoted($0.replica) }
+    }
+
     func isUnconfirmed(_ replica: ReplicaID, for table: TableID) -> Bool {
         unconfirmed[replica]?.tables.contains(table) == true
     }
@@ -65,6 +69,24 @@ struct ReplicaVerdicts: Sendable {
         case .unconfirmed(let replica, let tables):
             unconfirmed.set((mark(replica), tables), for: replica)
         }
+    }
+
+    /// Gives `heir` the verdicts on the records of `table` that it has taken over from `giver` on the same disk.
+    mutating func pass(
+        on table: TableID, from giver: ReplicaID, to heir: ReplicaID, in group: GroupID
+    ) {
+        // The marks keep their age. Otherwise frequent handovers would keep every verification from confirming them.
+        func inherit(_ mark: Mark, beside own: Mark? = nil) -> Mark {
+            Mark(
+                group: group, replica: heir, since: mark.since,
+                knownFrom: max(mark.knownFrom, own?.knownFrom ?? mark.knownFrom))
+        }
+        if let mark = outvoted[giver], !isOutvoted(heir) { outvoted.set(inherit(mark), for: heir) }
+        guard let copy = unconfirmed[giver], copy.tables.contains(table) else { return }
+        let own = unconfirmed[heir]
+        var tables = own?.tables ?? UnconfirmedTables.none
+        tables.insert(table)
+        unconfirmed.set((inherit(copy.mark, beside: own?.mark), tables), for: heir)
     }
 
     /// Adds the verdicts that an earlier controller has stored.
@@ -150,6 +172,16 @@ extension ClusterRecords {
     mutating func record(_ verdict: ReplicaVerdicts.Verdict, in group: GroupID) {
         let (next, time) = (OperationID(operations.next), now)
         rules.verification.verdicts.add(verdict, in: group, next: next, now: time)
+    }
+
+    /// Passes the verdicts on the source's replicas to those of the target, to which a handover gives their records.
+    mutating func passVerdicts(in work: ShardWork) {
+        let heirs = groups[work.target]?.record.placements ?? []
+        for giver in groups[work.source]?.record.placements ?? [] {
+            guard let heir = heirs.first(where: giver.sharesDisk) else { continue }
+            rules.verification.verdicts.pass(
+                on: work.table, from: giver.replica, to: heir.replica, in: work.target)
+        }
     }
 
     mutating func storeVerdicts(_ outbox: inout Outbox) {

@@ -179,7 +179,7 @@ struct BalanceInput {
             group.freeSpace =
                 isHealthy && status.lacking == 0 ? cluster.spaceForShards(in: status) : nil
             if cluster.settings.allowsHandovers, isHealthy, status.record.isRaftGroup,
-                status.lacking == 0
+                status.lacking == 0, !cluster.verdicts.hasOutvotedReplica(status)
             {
                 let disks = status.record.placements.sorted { $0.node < $1.node }.map {
                     Placement(replica: .none, node: $0.node, disk: $0.disk)
