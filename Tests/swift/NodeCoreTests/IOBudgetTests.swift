@@ -167,12 +167,21 @@ private let scarce = IOBudget.Pressure.scarce(share: TimeShare.guaranteed)
         #expect(isNear(rates[0] / 2 + rates[1], 4 * mebibyte))
     }
 
+    /// Even a slow copy counts, because the scans may be what makes it slow.
+    @Test(arguments: [150, 900] as [UInt64]) func scansLeaveScarceTimeToACopy(share: UInt64) {
+        let disk = Disk(limit: mebibyte)
+        #expect(isNear(disk.run([.scan], pressure: .scarce(share: share))[0], 16 * mebibyte))
+        #expect(isNear(disk.run([.scan, .move], pressure: .clients)[0], 16 * mebibyte))
+        let rate = disk.run([.scan, .move], seconds: 60, pressure: .scarce(share: share))[0]
+        #expect(isNear(rate, 4 * mebibyte * share / 1_000))
+    }
+
     @Test func aStalledCopyIsNotThrottled() {
         let disk = Disk()
         disk.run([.move], pressure: .clients)
         #expect(!disk.budget.isThrottled(.move))
         disk.run([.move], pressure: scarce)
-        #expect(disk.budget.isThrottled(.move) && disk.budget.rate(of: .scan) == 4 * mebibyte)
+        #expect(disk.budget.isThrottled(.move))
         disk.run([], pressure: scarce)
         #expect(!disk.budget.isThrottled(.move))
     }

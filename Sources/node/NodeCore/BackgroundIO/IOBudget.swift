@@ -36,15 +36,16 @@ public struct IOBudget: Sendable {
     /// The rate that stands for a whole core in work whose time is not measured. That is steps on the event loop, and
     /// backups, whose threads also upload the changes and so must not rest.
     static let ratePerCore: UInt64 = 32 << 20
-    /// The maximum rates of scans, in bytes per second: on an idle node, with clients, and with clients during a copy.
-    /// Even an idle node has a limit, because scattered writes keep scans running forever.
-    static let scanRateMax: (idle: UInt64, busy: UInt64, copying: UInt64) = (
+    /// The maximum rates of scans, in bytes per second: on an idle node, with clients, and for each core of a limit on
+    /// the workers' time that a copy shares. Scattered writes keep scans running forever, so even an idle node has a
+    /// limit. The last one leaves most of the time to the copy, even if the records are small.
+    static let scanRateMax: (idle: UInt64, busy: UInt64, perCore: UInt64) = (
         128 << 20, 16 << 20, 4 << 20
     )
     /// The maximum rate of the expiry sweep, in bytes per second. It is enough for about 20,000 small expired records a
     /// second.
     private static let expiryRateMax: UInt64 = 64 << 20
-    /// The throughput from which copies count as running.
+    /// The throughput of copies from which scrubs slow down.
     private static let movingRateMin: UInt64 = 2 << 20
     /// The minimum time over which throughput is measured: two intervals of `advance`, less a margin for jitter.
     private static let sampleInterval = Nanoseconds.milliseconds(400)
@@ -191,17 +192,19 @@ public struct IOBudget: Sendable {
         case .repair: max(Self.repairLimitMin, min(copyRate, peerLimit))
         case .move, .backup: min(copyRate, peerLimit)
         case .verify: min(Self.unlimited, copyRate * kind.discount)
-        case .scan where pressure == .none: Self.scanRateMax.idle
-        case .scan: isMovingData ? Self.scanRateMax.copying : Self.scanRateMax.busy
+        case .scan:
+            switch pressure {
+            case .none: Self.scanRateMax.idle
+            case .scarce(let share) where copyUse > 0: Self.scanRateMax.perCore * share / 1_000
+            case .clients, .scarce: Self.scanRateMax.busy
+            }
         // Removals are writes on the event loop.
         case .expiry: pressure.isScarce ? Self.expiryRateMax / 4 : Self.expiryRateMax
-        case .scrub: isMovingData ? scrubLimit / 4 : scrubLimit
+        case .scrub: copyUse > Self.movingRateMin ? scrubLimit / 4 : scrubLimit
         }
     }
 
-    private var isMovingData: Bool {
-        use(of: .repair) + use(of: .verify) + use(of: .move) > Self.movingRateMin
-    }
+    private var copyUse: UInt64 { use(of: .repair) + use(of: .verify) + use(of: .move) }
 
     /// Returns the rate, in bytes per second, at which scans find or expiry sweeps remove expiring records twice as
     /// fast as they are written. Returns 0 for other classes.
