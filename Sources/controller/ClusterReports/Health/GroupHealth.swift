@@ -38,7 +38,7 @@ extension GroupStatus {
         }
         guard lacking == 0 else { return .underReplicated }
         for (index, placement) in record.placements.enumerated() {
-            guard controller.nodes[placement.node]?.isLive == true,
+            guard controller.nodes.isLive(placement.node),
                 reports[index]?.state == .active, controller.records.isUpToDate(placement.replica)
             else { return .underReplicated }
         }

@@ -175,6 +175,7 @@ struct Admission: Sendable {
 struct Pulse: Sendable {
     var node: NodeID
     var lastHeard: Instant
+    var isLive: Bool
     var isDown: Bool
     var leaders: Int
     /// Whether the node leads groups although it is degraded or on probation.
@@ -187,6 +188,7 @@ struct Pulse: Sendable {
     fileprivate init(_ status: NodeStatus) {
         node = status.record.id
         lastHeard = status.lastHeard
+        isLive = status.isLive
         isDown = status.health == .down
         leaders = status.leaders
         isUnfitLeader =
@@ -215,6 +217,8 @@ public struct Nodes: RecordOwner, Sendable {
     /// When this controller first admitted a node.
     private(set) var firstAdmittedAt: Instant?
     private(set) var lastAdmittedAt: Instant = .origin
+
+    public func isLive(_ id: NodeID) -> Bool { pulses[id]?.isLive == true }
 
     func named(_ name: String) -> NodeStatus? { elements.first { $0.record.name == name } }
 

@@ -24,7 +24,7 @@ extension ClusterState {
         placements.map { name($0.node) }.joined(separator: ", ")
     }
 
-    func isLive(node: NodeID) -> Bool { nodes[node]?.isLive == true }
+    func isLive(node: NodeID) -> Bool { nodes.isLive(node) }
 
     /// Returns the group's leader if it is live and serving.
     func serving(_ group: GroupID) -> NodeID? {

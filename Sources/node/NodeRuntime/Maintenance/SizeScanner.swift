@@ -39,7 +39,7 @@ final class SizeScanner {
         var expiring: [Int: SweepWork] = [:]
         for replica in replicas.all {
             let store = replica.store
-            guard isScanned(replica) else {
+            guard replica.isLeader, !replica.isFailed else {
                 store.sizes.tickAsFollower()
                 continue
             }
@@ -69,7 +69,7 @@ final class SizeScanner {
 
     /// Requests the group's next scan step from the disk's scheduler, whose queue makes groups take turns.
     private func requestStep(of replica: any HostedReplica) {
-        guard isScanned(replica), replica.store.sizes.isScanning,
+        guard replica.store.sizes.isScanning, isScanned(replica),
             busy.insert(replica.group).inserted
         else { return }
         replica.disk.scheduler.request(.scan) { [unowned self] grant in
