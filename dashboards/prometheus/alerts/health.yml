@@ -51,6 +51,28 @@ groups:
           description: *finding
           runbook_url: "{{ $externalLabels.runbooks }}/KVClocksJumped.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-overview{{ with $labels.cluster }}?var-cluster={{ urlquery . }}{{ end }}{{ end }}"
+      - alert: KVBackupBehind
+        expr: max by (job, cluster, code) (kvcontroller_findings{code="RK060", severity="critical"}) > 0
+        for: 1m
+        keep_firing_for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Metadata backup is more than ten minutes behind"
+          description: *finding
+          runbook_url: "{{ $externalLabels.runbooks }}/KVBackupBehind.md"
+          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ with $labels.cluster }}?var-cluster={{ urlquery . }}{{ end }}{{ end }}"
+      - alert: KVDataBackupBehind
+        expr: max by (job, cluster, code) (kvcontroller_findings{code="RK062", severity="critical"}) > 0
+        for: 1m
+        keep_firing_for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Data backup is more than ten minutes behind"
+          description: *finding
+          runbook_url: "{{ $externalLabels.runbooks }}/KVDataBackupBehind.md"
+          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ with $labels.cluster }}?var-cluster={{ urlquery . }}{{ end }}{{ end }}"
       - alert: KVClientsAffected
         expr: max by (job, cluster, code) (kvcontroller_findings{code=~"RK090|RK091"}) > 0
         for: 5m
@@ -202,7 +224,7 @@ groups:
         expr: |2
             max by (job, cluster, code) (kvcontroller_findings{code="RK060"}) > 0
           unless on (cluster)
-            ALERTS{alertname="KVBackupBehind", origin=""}
+            ALERTS{alertname="KVBackupBehind", origin="", severity="warning"}
         for: 5m
         keep_firing_for: 1m
         labels:

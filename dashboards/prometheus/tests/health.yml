@@ -102,6 +102,46 @@ tests:
       - expr: 'ALERTS{alertname="KVLimitNear", alertstate="firing"}'
         eval_time: 20m
         exp_samples: []
+  - name: KVBackupBehind fires as a page when RK060 is critical
+    interval: 1m
+    input_series:
+      - series: 'kvcontroller_findings{job="kvcontrollerd", instance="controller-1", code="RK060", severity="critical"}'
+        values: '1x3'
+    promql_expr_test:
+      - expr: 'ALERTS{alertname="KVBackupBehind", alertstate="firing"}'
+        eval_time: 2m
+        exp_samples:
+          - labels: 'ALERTS{alertname="KVBackupBehind", alertstate="firing", severity="critical", job="kvcontrollerd", code="RK060"}'
+            value: 1
+  - name: KVBackupBehind is quiet as a page while RK060 is a warning
+    interval: 1m
+    input_series:
+      - series: 'kvcontroller_findings{job="kvcontrollerd", instance="controller-1", code="RK060", severity="warning"}'
+        values: '1x20'
+    promql_expr_test:
+      - expr: 'ALERTS{alertname="KVBackupBehind", severity="critical"}'
+        eval_time: 20m
+        exp_samples: []
+  - name: KVDataBackupBehind fires as a page when RK062 is critical
+    interval: 1m
+    input_series:
+      - series: 'kvcontroller_findings{job="kvcontrollerd", instance="controller-1", code="RK062", severity="critical"}'
+        values: '1x3'
+    promql_expr_test:
+      - expr: 'ALERTS{alertname="KVDataBackupBehind", alertstate="firing"}'
+        eval_time: 2m
+        exp_samples:
+          - labels: 'ALERTS{alertname="KVDataBackupBehind", alertstate="firing", severity="critical", job="kvcontrollerd", code="RK062"}'
+            value: 1
+  - name: KVDataBackupBehind is quiet as a page while RK062 is a warning
+    interval: 1m
+    input_series:
+      - series: 'kvcontroller_findings{job="kvcontrollerd", instance="controller-1", code="RK062", severity="warning"}'
+        values: '1x20'
+    promql_expr_test:
+      - expr: 'ALERTS{alertname="KVDataBackupBehind", severity="critical"}'
+        eval_time: 20m
+        exp_samples: []
   - name: KVFinding fires
     interval: 1m
     input_series:
