@@ -1,14 +1,17 @@
 """Disks that fill up or rot: the node says so, the others go on, nothing wrong is served."""
 
+import contextlib
 import os
 import resource
 import socket
+import tempfile
 from pathlib import Path
 
 import pytest
 import redis
 
 from conftest import _running, fill_up, run, wait_for
+from test_metrics import value
 from test_storage import fill, follower_of, table_bytes
 from workload import Inserts, Workload
 
@@ -75,6 +78,35 @@ def test_a_full_disk_takes_no_puts_and_goes_on_by_itself(small_log_cluster, smal
     assert not lost, f"{len(lost)} of {len(inserts.acknowledged)} acknowledged are lost"
     cluster.wait_until_equal(60)
     cluster.wait_until_healthy()
+
+
+def test_a_lack_of_inodes_is_measured_and_named(small_log_cluster, small_disk):
+    cluster = small_log_cluster
+    client = cluster.redis(timeout=30)
+    client.execute_command("KV.CREATE", "t", "REPLICAS", 1)
+    victim = cluster.group_of("t")["leader"]
+    disks = [Path(path) for path in cluster.daemons[victim]["data"]]
+    cluster.kill(victim)
+    for path in disks:
+        small_disk(path, "2g,nr_inodes=500")
+    cluster.start(victim)
+    cluster.wait_until_equal()
+
+    def inodes(name):
+        return value(cluster.daemons[victim], name, disk=str(disks[0]))
+    wait_for(lambda: inodes("kvnode_disk_inodes_free") == os.statvfs(disks[0]).f_favail, what="the free inodes")
+    assert inodes("kvnode_disk_inodes") == 500
+
+    def refusal():
+        for path in disks:
+            with contextlib.suppress(OSError):
+                while True:
+                    os.close(tempfile.mkstemp(dir=path, prefix="ballast")[0])
+        try:
+            client.hset("t", "k", os.urandom(1 << 20))
+        except redis.ResponseError as error:
+            return "is full" in str(error) and str(error)
+    assert "(no inodes free)" in wait_for(refusal, 60, "a refused write")
 
 
 @pytest.mark.extended

@@ -45,13 +45,17 @@ struct ControlGroup {
 
     /// Returns the memory usage and limit of whichever control group, the process's own or an ancestor, is closest to
     /// its limit, or nil if none can be read. The outermost group is the whole machine, unless a container hides it.
-    /// The page cache does not count, because it always grows to fill the limit.
+    /// The kernel's caches do not count, because they grow to fill the limit. Its other memory, such as socket buffers,
+    /// does.
     func memoryUsage(machineBytes: UInt64) -> ResourceUsage? {
         let usages = (unified + legacyMemory).compactMap { directory -> ResourceUsage? in
             let counts = ProcessFiles.counters("\(directory)/memory.stat")
             guard let anonymous = counts["anon"] ?? counts["total_rss"] else { return nil }
+            let shared = counts["total_shmem"] ?? counts["shmem"] ?? 0
+            let kernel = counts["kernel"] ?? 0
+            let cached = min(kernel, counts["slab_reclaimable"] ?? 0)
             return ResourceUsage(
-                used: anonymous + (counts["total_shmem"] ?? counts["shmem"] ?? 0),
+                used: anonymous + shared + (counts["sock"] ?? 0) + kernel - cached,
                 limit: max(1, min(Self.memoryLimit(in: directory) ?? .max, machineBytes)))
         }
         return usages.max {

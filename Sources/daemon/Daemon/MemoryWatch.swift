@@ -38,7 +38,7 @@ public final class MemoryWatch: Sendable {
     func register(in metrics: MetricsRegistry) {
         metrics.gauge(
             "kv_memory_used_bytes",
-            "Memory other than the page cache in the fullest control group around the process, or in its machine."
+            "Memory that the kernel cannot reclaim in the fullest control group around the process, or in its machine."
         ) { [self] in state.map { Double($0.usage.used) } }
         metrics.gauge("kv_memory_limit_bytes", "The memory limit of that control group or machine.")
         {

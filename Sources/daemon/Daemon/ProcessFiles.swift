@@ -82,7 +82,7 @@ enum ProcessFiles {
     static func counters(_ path: String) -> [String: UInt64] {
         var counters: [String: UInt64] = [:]
         for line in (content(path, bytesMax: 16 << 10) ?? "").split(separator: "\n") {
-            guard let space = line.lastIndex(of: " ") else { continue }
+            guard let space = line.lastIndex(where: \.isWhitespace) else { continue }
             counters[String(line[..<space])] = UInt64(line[space...].dropFirst())
         }
         return counters

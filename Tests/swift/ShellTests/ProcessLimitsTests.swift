@@ -53,6 +53,8 @@ import Testing
         #expect(try usage() == ResourceUsage(used: 5_000, limit: 10_000))
         files["a/b/memory.max"] = "500\n"
         #expect(try usage() == ResourceUsage(used: 400, limit: 500))
+        files["a/b/memory.stat"] = "anon 300\nsock 100\nkernel 90\nslab_reclaimable 60\n"
+        #expect(try usage() == ResourceUsage(used: 430, limit: 500))
         files["memory/other/memory.stat"] = "rss 1\nshmem 1\ntotal_rss 80\ntotal_shmem 10\n"
         files["memory/other/memory.limit_in_bytes"] = "100\n"
         #expect(try usage() == ResourceUsage(used: 90, limit: 100))

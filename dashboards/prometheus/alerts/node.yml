@@ -83,18 +83,25 @@ groups:
           runbook_url: "{{ $externalLabels.runbooks }}/KVDiskFailed.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-node?var-instance={{ $labels.instance }}{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
       - alert: KVDiskLow
-        expr: instance_disk:kvnode_disk_free:ratio < 0.15
+        expr: |2
+            instance_disk:kvnode_disk_free:ratio < 0.15
+          or
+            label_replace(kvnode_disk_inodes_free / kvnode_disk_inodes < 0.15, "resource", "inodes", "", "")
         for: 5m
         labels:
           severity: warning
         annotations:
           summary: "Disk space is low on {{ $labels.instance }}"
           description: >-
-            {{ $labels.disk }} on {{ $labels.instance }} has {{ $value | humanizePercentage }} free.
+            {{ $labels.disk }} on {{ $labels.instance }} has {{ $value | humanizePercentage }}
+            {{- with $labels.resource }} of its {{ . }}{{ end }} free.
           runbook_url: "{{ $externalLabels.runbooks }}/KVDiskLow.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-node?var-instance={{ $labels.instance }}{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
       - alert: KVDiskLow
-        expr: instance_disk:kvnode_disk_free:ratio < 0.08
+        expr: |2
+            instance_disk:kvnode_disk_free:ratio < 0.08
+          or
+            label_replace(kvnode_disk_inodes_free / kvnode_disk_inodes < 0.08, "resource", "inodes", "", "")
         # Shorter than KVErrorBudgetFast, so that a full disk pages before its errors do.
         for: 1m
         keep_firing_for: 2m
@@ -103,8 +110,8 @@ groups:
         annotations:
           summary: "Disk space is critically low on {{ $labels.instance }}"
           description: >-
-            {{ $labels.disk }} on {{ $labels.instance }} has {{ $value | humanizePercentage }} free. A
-            full disk accepts only deletes.
+            {{ $labels.disk }} on {{ $labels.instance }} has {{ $value | humanizePercentage }}
+            {{- with $labels.resource }} of its {{ . }}{{ end }} free. A full disk accepts only deletes.
           runbook_url: "{{ $externalLabels.runbooks }}/KVDiskLow.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-node?var-instance={{ $labels.instance }}{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
       - alert: KVDiskFilling

@@ -171,6 +171,25 @@ tests:
       - expr: 'ALERTS{alertname="KVDiskFailed", alertstate="firing"}'
         eval_time: 1m
         exp_samples: []
+  - name: KVDiskLow fires for inodes, unless their number is not fixed
+    interval: 1m
+    input_series:
+      - series: 'kvnode_disk_inodes_free{job="kvnode", instance="node-1", disk="/srv/1"}'
+        values: '5x15'
+      - series: 'kvnode_disk_inodes{job="kvnode", instance="node-1", disk="/srv/1"}'
+        values: '100x15'
+      - series: 'kvnode_disk_inodes_free{job="kvnode", instance="node-1", disk="/srv/2"}'
+        values: '0x15'
+      - series: 'kvnode_disk_inodes{job="kvnode", instance="node-1", disk="/srv/2"}'
+        values: '0x15'
+    promql_expr_test:
+      - expr: 'ALERTS{alertname="KVDiskLow", alertstate="firing"}'
+        eval_time: 10m
+        exp_samples:
+          - labels: 'ALERTS{alertname="KVDiskLow", alertstate="firing", severity="warning", disk="/srv/1", instance="node-1", job="kvnode", resource="inodes"}'
+            value: 1
+          - labels: 'ALERTS{alertname="KVDiskLow", alertstate="firing", severity="critical", disk="/srv/1", instance="node-1", job="kvnode", resource="inodes"}'
+            value: 1
   - name: KVDiskLow fires
     interval: 1m
     input_series:

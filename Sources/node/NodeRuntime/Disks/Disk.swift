@@ -36,6 +36,7 @@ final class Disk {
     private(set) var size = (
         fileSystem: UInt64(0), totalBytes: UInt64(0), freeBytes: UInt64(0), dataBytes: UInt64(0)
     )
+    private(set) var inodes = Inodes()
     private(set) var space = DiskSpace()
     /// The statistics of all engines added up, as of the last measurement.
     private(set) var engineFigures = EngineStatistics()
@@ -474,7 +475,8 @@ final class Disk {
             size.totalBytes = min(found.totalBytes, DiskReport.bytesMax)
             size.freeBytes = min(found.freeBytes, DiskReport.bytesMax)
         }
-        size.fileSystem = volume.fileSystem ?? size.fileSystem
+        inodes = volume.inodes
+        size.fileSystem = volume.fileSystem ?? 0
         size.dataBytes = log.totalBytes
         let countedOpens = engineFigures.fileOpens
         engineFigures = EngineStatistics()

@@ -32,10 +32,12 @@ extension Disk {
     /// The error with which to refuse all client writes but deletions while the disk is full, or nil if it has space.
     var lackOfSpace: DatabaseError? {
         guard space.isFull || probes.obstacle?.fault == .full else { return nil }
+        let (left, remedy) =
+            inodes.areUsedUp
+            ? ("no inodes", "files are removed") : ("\(size.freeBytes >> 20) MiB", "space is freed")
         return DatabaseError(
             .full,
-            "the disk \(path) is full (\(size.freeBytes >> 20) MiB free): only deletions are"
-                + " accepted until space is freed")
+            "the disk \(path) is full (\(left) free): only deletions are accepted until \(remedy)")
     }
 
     /// Returns the error with which to refuse a large commit if the disk has no room for `bytes` more bytes, and

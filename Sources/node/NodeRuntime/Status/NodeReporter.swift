@@ -185,7 +185,7 @@ final class NodeReporter {
                 logDelay: disk.probes.logDelay, engineDelay: disk.probes.engineDelay,
                 fileSystem: disk.size.fileSystem, totalBytes: disk.size.totalBytes,
                 freeBytes: disk.size.freeBytes, dataBytes: disk.size.dataBytes,
-                log: disk.log.statistics,
+                inodes: disk.inodes, log: disk.log.statistics,
                 engines: disk.engineFigures, scrub: disk.scrub)
         }
         snapshot.lostDisks = lostDisks.map(\.path)

@@ -136,6 +136,7 @@ final class NodeStatus: Sendable {
         var totalBytes: UInt64
         var freeBytes: UInt64
         var dataBytes: UInt64
+        var inodes: Inodes
         var log: LogStatistics
         var engines: EngineStatistics
         var scrub: DiskScrub
@@ -396,6 +397,13 @@ final class NodeStatus: Sendable {
         }
         family("kvnode_disk_free_bytes", .gauge, "Free bytes of the disk's file system.") {
             Double($0.freeBytes)
+        }
+        family(
+            "kvnode_disk_inodes", .gauge,
+            "Inodes of the disk's file system, or 0 if it has no fixed number."
+        ) { Double($0.inodes.total) }
+        family("kvnode_disk_inodes_free", .gauge, "Free inodes of the disk's file system.") {
+            Double($0.inodes.free)
         }
         family("kvnode_wal_written_bytes_total", .counter, "Bytes written to the log.") {
             Double($0.log.bytes)
