@@ -6,7 +6,6 @@ The long sessions take each number in any value to its extremes, and give comman
 RANGEKEEPER_SEED (1) draws another session.
 """
 
-import itertools
 import json
 import os
 import random
@@ -143,8 +142,9 @@ class Operator:
         """The words of an example behind the command's name, with that flag, and with what there is in the cluster."""
         words = [*self.source.choice(self.table.lines[command["name"]])]
         if wanted and self.source.random() < 0.5:
-            # Not every flag goes with those of the example.
-            words = [*itertools.takewhile(lambda word: not word.startswith("--"), words)]
+            # Not every flag goes with all those of the example, and some need its first.
+            flags = [place for place, word in enumerate(words) if word.startswith("--")]
+            words = words[:self.source.choice(flags[:2] or [len(words)])]
         for place, argument in enumerate(command["arguments"]):
             is_there = place < len(words) and not words[place].startswith("-")
             if is_there and argument["kind"] != "text" and self.source.random() < 0.7:
