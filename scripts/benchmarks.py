@@ -49,9 +49,8 @@ TABLES = {
         "-m measure_levels", same("table and level", "write p50 ms", "write p99 ms", "read p50 ms", "read p99 ms")),
     "collections": Table("-m measure_collections --sizes 100000", same("command", "requests/s", "relative to SET")),
     "moves": Table(
-        "-m movement.compare --rows handover replace split loaded restore",
-        same("operation", "value bytes", "MB", "seconds") | {"ratio to the peer": "ratio to Valkey's time"}
-        | {"p99 ms before, during": "client p99 in ms before, during"}),
+        "-m movement.compare --rows handover replace split restore",
+        same("operation", "value bytes", "MB", "seconds") | {"ratio to the peer": "ratio to Valkey's time"}),
     "interrupted": Table(
         "-m movement.scale --megabytes 2000",
         same("operation", "MB", "seconds", "MB copied again", "peak MB of a node")),

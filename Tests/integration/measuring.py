@@ -25,15 +25,15 @@ class Work:
 
 
 @contextlib.contextmanager
-def playground(*flags: str, tls: bool = False, **environment: str) -> Iterator[Cluster]:
-    """A new one, with the rules off. `tls` applies between its daemons."""
+def playground(*flags: str, tls: bool = False, rules: bool = False, **environment: str) -> Iterator[Cluster]:
+    """A new one. `tls` applies between its daemons, and `rules` leaves `RULES` on."""
     flags = flags if tls else ("--open", *flags)
     with tempfile.TemporaryDirectory() as directory:
         cluster = Cluster(pathlib.Path(directory, "cluster"), *flags, environment=environment)
         try:
             cluster.up()
             cluster.wait_until_risen()
-            for rule in RULES:
+            for rule in () if rules else RULES:
                 do(cluster, "config", "set", rule, "off")
             yield cluster
         finally:

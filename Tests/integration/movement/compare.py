@@ -57,6 +57,15 @@ def serving(command: list[str], connections: int = CONNECTIONS) -> Iterator[dict
         report |= json.loads(clients.communicate()[0])
 
 
+def time_peer(program: Path, name: str, work: Work, rate: int | None = None) -> float:
+    """Seconds of the peer's counterpart of a split or a replace, while it serves `rate` requests/s."""
+    flags = ["--records", str(work.records), "--value-bytes", str(work.bytes), *INCOMPRESSIBLE]
+    with loaded_peer(program, flags, is_cluster=name == "split") as peer:
+        load = [*peer.client("mixed"), *flags, "--connections", str(work.connections), "--rate", str(rate), "--json", *ENDLESS]
+        with serving(load, work.connections) if rate else contextlib.nullcontext():
+            return peer.migrate() if name == "split" else peer.full_sync()
+
+
 class Comparison:
     """The rows of one value size. The table is loaded once; `_reset` returns to that state."""
 
@@ -119,12 +128,7 @@ class Comparison:
     def _peer(self, name: str, is_loaded: bool = False) -> float | None:
         if self._options.peer is None:
             return None
-        flags = ["--records", str(self._work.records), "--value-bytes", str(self._work.bytes), *INCOMPRESSIBLE]
-        with loaded_peer(self._options.peer, flags, is_cluster=name == "split") as peer:
-            load = [*peer.client("mixed"), *flags, "--connections", str(CONNECTIONS), "--rate", str(self._options.rate),
-                    "--json", *ENDLESS]
-            with serving(load) if is_loaded else contextlib.nullcontext():
-                return peer.migrate() if name == "split" else peer.full_sync()
+        return time_peer(self._options.peer, name, self._work, self._options.rate if is_loaded else None)
 
     def _idle(self, name: str, command: list[object], size: int, replicas: int, peer_seconds: float | None) -> None:
         resting_cores = settle(self._cluster)

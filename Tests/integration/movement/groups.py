@@ -18,7 +18,8 @@ IDLE_SECONDS = 10
 @contextlib.contextmanager
 def loaded(groups: int, records: int, value_bytes: int, nodes: int, spares: int) -> Iterator[Cluster]:
     """A playground with a shard of `records` in each group. `nodes` includes the spares."""
-    with playground(*map(str, ("--nodes", nodes, "--spares", spares, "--groups", groups)), tls=True) as cluster:
+    with playground(*map(str, ("--nodes", nodes, "--spares", spares, "--groups", groups)), tls=True,
+                    rules=True) as cluster:
         cuts = [key(index * max(1, records)) for index in range(1, groups)]
         cluster.redis(timeout=120).execute_command("KV.CREATE", TABLE, *(["SPLIT", *cuts] if cuts else []))
         if records:

@@ -3,7 +3,7 @@
     make bench-targets ARGS="--rows impact --runs 1 --engines lsm --value-bytes 100 --megabytes 30"
 
 Rows:
-  impact     p99 during and after a copying split and a replace, against before
+  impact     p99 during and after a copying split and a replace, against before; their time, against Valkey or Redis
   yielding   a copying split and a replace at 25 requests/s and at 80 % of saturation, against idle
   stall      the longest request under steady writes, against the baseline release
   handover   a split without copying at two sizes, and the bytes that it writes
@@ -14,7 +14,8 @@ Rows:
   tiny       the repair of 60 tiny groups, against one
   spare      the repair of a node with a spare, against without
 
-The last three rows have fixed sizes and use the LSM engine. Each run uses a new cluster. A figure is the median of the runs, followed by its range.
+The last three rows have fixed sizes and use the LSM engine. Each run starts from a copy of the same loaded cluster,
+with the rules on. A figure is the median of the runs, followed by its range.
 """
 
 import argparse
@@ -34,13 +35,12 @@ from typing import Any
 
 from conftest import BINARIES, Cluster, wait_for
 from harness.tuning import NO_SYNC
-from measuring import RULES, Work, bench, bench_command
+from measuring import Work, bench, bench_command
 from test_node_commands import do
 
 from movement import groups
-from movement.compare import CONNECTIONS, INCOMPRESSIBLE, executable, serving
+from movement.compare import CONNECTIONS, INCOMPRESSIBLE, copy_cluster, executable, serving, time_peer
 from movement.operations import KEY_BYTES, TABLE, operate, positive, replace_command, split_command
-from movement.peer import loaded_peer
 from movement.usage import file_bytes, settle, usage
 
 #: The figures of one run, by name.
@@ -80,9 +80,12 @@ def rewrite_table_files(engine: Path, count: int) -> int:
 class Scenario:
     """One engine and value size. Each public method is one run of a row."""
 
-    def __init__(self, options: argparse.Namespace, engine: str, value_bytes: int) -> None:
+    def __init__(self, options: argparse.Namespace, engine: str, value_bytes: int, directory: Path) -> None:
         self._options, self._engine, self._value_bytes = options, engine, value_bytes
         self._work = self._sized(options.megabytes)
+        self._directory = directory
+        #: The stopped clusters, by their number of records and their programs.
+        self._clusters: dict[tuple[int, Path], Cluster] = {}
         # Runs with the same seed would request the same keys, which are cached by then.
         self._seeds = itertools.count(2)
 
@@ -104,6 +107,7 @@ class Scenario:
             usual = milliseconds(before, "latencyMicros", "p99")
             figures |= {f"{name}, s": seconds, f"{name}, cores of the daemons before": used.cpu / used.seconds,
                         f"{name}, p99 before, ms": usual}
+            figures |= self._against_peer(name, seconds, options.rate)
             for phase, report in (("during", during), ("after", after)):
                 p99 = milliseconds(report, "latencyMicros", "p99")
                 figures |= {f"{name}, p99 {phase}, ms": p99, f"{name}, p99 {phase} against before": p99 / usual,
@@ -160,16 +164,11 @@ class Scenario:
         return figures | {"large against small": durations[1] / max(durations[0], 0.001)}
 
     def idle(self) -> Figures:
-        figures = {}
+        figures: Figures = {}
         for name in self._options.operations:
             with self._cluster(self._work) as cluster:
                 seconds = operate(cluster, *self._operation(cluster, name)).seconds
-            figures[f"{name}, s"] = seconds
-            if self._options.peer:
-                flags = ["--records", str(self._work.records), "--value-bytes", str(self._value_bytes), *INCOMPRESSIBLE]
-                with loaded_peer(self._options.peer, flags, is_cluster=name == "split") as peer:
-                    theirs = peer.migrate() if name == "split" else peer.full_sync()
-                figures |= {f"{name} of the peer, s": theirs, f"{name} against the peer": seconds / theirs}
+            figures |= {f"{name}, s": seconds} | self._against_peer(name, seconds)
         return figures
 
     def files(self) -> Figures:
@@ -206,32 +205,46 @@ class Scenario:
             return split_command(cluster, self._work.records), size // 2
         return replace_command(cluster), size
 
+    def _against_peer(self, name: str, seconds: float, rate: int | None = None) -> Figures:
+        if self._options.peer is None:
+            return {}
+        theirs = time_peer(self._options.peer, name, self._work, rate)
+        return {f"{name} of the peer, s": theirs, f"{name} against the peer": seconds / theirs}
+
     @contextlib.contextmanager
     def _cluster(self, work: Work, binaries: Path = BINARIES) -> Iterator[Cluster]:
-        """A new playground with a loaded table, at rest and with the rules off."""
-        with tempfile.TemporaryDirectory() as directory:
-            cluster = Cluster(Path(directory, "cluster"))
-            cluster.binaries = binaries
-            try:
-                cluster.up()
-                cluster.wait_until_risen()
-                for rule in RULES:
-                    do(cluster, "config", "set", rule, "off")
-                do(cluster, "table", "create", TABLE, "--engine", self._engine)
-                bench(cluster, dataclasses.replace(work, connections=2), "load", *INCOMPRESSIBLE, "--pipeline", 4,
-                      "--batch", max(1, min(500, 100_000 // work.bytes)))
-                cluster.wait_until_equal(600)
-                # Stopping writes the load's last checkpoint, which would otherwise fall into the measurement.
-                cluster.down()
-                os.sync()
-                cluster.up()
-                cluster.wait_until_equal()
-                wait_for(lambda: (cluster.json("shard", "list", TABLE)["shards"][0].get("bytes") or 0)
-                         > 0.9 * work.records * work.bytes, 600, "the size of the table")
-                settle(cluster)
-                yield cluster
-            finally:
-                cluster.kvctl("playground", "down")
+        """A playground with a loaded table, at rest."""
+        if (work.records, binaries) not in self._clusters:
+            self._clusters[work.records, binaries] = self._load(work, binaries)
+        cluster = self._clusters[work.records, binaries]
+        shutil.rmtree(cluster.directory)
+        copy_cluster(cluster.directory.with_suffix(".loaded"), cluster.directory)
+        os.sync()
+        try:
+            cluster.up()
+            cluster.wait_until_equal()
+            wait_for(lambda: sum(shard.get("bytes") or 0 for shard in cluster.json("shard", "list", TABLE)["shards"])
+                     > 0.9 * work.records * work.bytes, 600, "the size of the table")
+            settle(cluster)
+            yield cluster
+        finally:
+            cluster.kvctl("playground", "down")
+
+    def _load(self, work: Work, binaries: Path) -> Cluster:
+        """Loads a new playground, stops it and saves a copy. Stopping writes a checkpoint, which no run should pay for."""
+        cluster = Cluster(self._directory / f"cluster-{len(self._clusters)}")
+        cluster.binaries = binaries
+        try:
+            cluster.up()
+            cluster.wait_until_risen()
+            do(cluster, "table", "create", TABLE, "--engine", self._engine)
+            bench(cluster, dataclasses.replace(work, connections=2), "load", *INCOMPRESSIBLE, "--pipeline", 4,
+                  "--batch", max(1, min(500, 100_000 // work.bytes)))
+            cluster.wait_until_equal(600)
+        finally:
+            cluster.kvctl("playground", "down")
+        copy_cluster(cluster.directory, cluster.directory.with_suffix(".loaded"))
+        return cluster
 
     def _load_flags(self, seconds: int, rate: int) -> list[object]:
         return [*INCOMPRESSIBLE, "--rate", rate, "--duration", f"{seconds}s", "--seed", next(self._seeds)]
@@ -321,8 +334,9 @@ def main() -> None:
             print_rows((row, "lsm", "-"), options.runs, GROUP_ROWS[row])
             continue
         for engine, value_bytes in itertools.product(options.engines, options.value_bytes):
-            measure = functools.partial(ROWS[row], Scenario(options, engine, value_bytes))
-            print_rows((row, engine, str(value_bytes)), options.runs, measure)
+            with tempfile.TemporaryDirectory() as directory:
+                measure = functools.partial(ROWS[row], Scenario(options, engine, value_bytes, Path(directory)))
+                print_rows((row, engine, str(value_bytes)), options.runs, measure)
 
 
 if __name__ == "__main__":
