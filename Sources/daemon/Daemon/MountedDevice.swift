@@ -20,8 +20,9 @@ public enum MountedDevice {
 
     /// `mounts` has the format of /proc/self/mountinfo: `ID PARENT MAJOR:MINOR ...`. A minor number has 20 bits.
     static func number(ofMount mount: UInt64, in mounts: String) -> UInt64? {
-        let line = mounts.split(separator: "\n").first { $0.hasPrefix("\(mount) ") }
-        let device = line?.split(separator: " ").dropFirst(2).first ?? ""
+        let lines = mounts.split(separator: "\n").lazy.map { $0.split(separator: " ") }
+        let fields = lines.first { $0.count > 2 && UInt64($0[0]) == mount }
+        let device = fields?[2] ?? ""
         let parts = device.split(separator: ":").compactMap { UInt64($0) }
         return parts.count == 2 ? parts[0] << 20 | parts[1] : nil
     }
