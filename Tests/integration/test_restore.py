@@ -2,6 +2,7 @@
 the nodes alone, and everything that was acknowledged is readable."""
 
 import json
+import re
 import shutil
 import subprocess
 import threading
@@ -270,6 +271,8 @@ def test_three_controllers_are_lost_and_three_come_back(tmp_path):
         assert not (cluster.directory / NAMES[0] / "data").exists()
         cluster.lose_data(*NAMES[1:])
         cluster.fill("first", 100, 20)
+        # The names of snapshots and logs end in their last revision and a time.
+        backed_up = max(int(path.name.split("-")[-2], 16) for path in cluster.place.glob("*.rkb"))
         # By the flags of a cluster that is no playground.
         into = cluster.directory / NAMES[0] / "data"
         flags = ["--from", cluster.place, "--name", NAMES[0], "--peers", peers]
@@ -289,7 +292,10 @@ def test_three_controllers_are_lost_and_three_come_back(tmp_path):
         assert json.loads(restored["arguments"])["from"] == str(cluster.place)
         # And in the operation list, with the time in a metric.
         listed = next(o for o in cluster.json("ops", "list")["operations"] if o["kind"] == "restore")
-        assert listed["step"] == "done" and str(cluster.place) in listed["outcome"], listed
+        # A node's copy is preferred if it has a change that the backup missed before the kill.
+        on_node = re.search(r"from revision (\d+) of \S+ on node ", listed["outcome"])
+        assert int(on_node[1]) > backed_up if on_node else str(cluster.place) in listed["outcome"], listed
+        assert listed["step"] == "done", listed
         shown = metrics(cluster, cluster.wait_for_acting(), "kvcontroller_metadata_restored")
         assert shown == {"kvcontroller_metadata_restored_timestamp_seconds":
                          listed["endedAt"] // 1000}, shown
