@@ -25,6 +25,16 @@ def arguments_of(pid):
     return [part.decode() for part in Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")[1:-1]]
 
 
+def restart_on_small_disks(cluster, node, small_disk, size):
+    disks = [Path(path) for path in cluster.daemons[node]["data"]]
+    cluster.kill(node)
+    for path in disks:
+        small_disk(path, size)
+    cluster.start(node)
+    cluster.wait_until_equal()
+    return disks
+
+
 def flip_byte(path, offset):
     with open(path, "r+b") as file:
         file.seek(offset)
@@ -85,12 +95,7 @@ def test_a_lack_of_inodes_is_measured_and_named(small_log_cluster, small_disk):
     client = cluster.redis(timeout=30)
     client.execute_command("KV.CREATE", "t", "REPLICAS", 1)
     victim = cluster.group_of("t")["leader"]
-    disks = [Path(path) for path in cluster.daemons[victim]["data"]]
-    cluster.kill(victim)
-    for path in disks:
-        small_disk(path, "2g,nr_inodes=500")
-    cluster.start(victim)
-    cluster.wait_until_equal()
+    disks = restart_on_small_disks(cluster, victim, small_disk, "2g,nr_inodes=500")
 
     def inodes(name):
         return value(cluster.daemons[victim], name, disk=str(disks[0]))
@@ -117,12 +122,7 @@ def test_a_drain_makes_room_on_a_full_disk(small_log_cluster, small_disk):
     client = cluster.redis(timeout=30)
     client.execute_command("KV.CREATE", "t")
     victim = follower_of(cluster, "t")
-    disks = [Path(path) for path in cluster.daemons[victim]["data"]]
-    cluster.kill(victim)
-    for path in disks:
-        small_disk(path, "200m")
-    cluster.start(victim)
-    cluster.wait_until_equal()
+    disks = restart_on_small_disks(cluster, victim, small_disk, "200m")
     for number in range(60):
         client.hset("t", number, os.urandom(1 << 20))
     cluster.wait_until_equal()
